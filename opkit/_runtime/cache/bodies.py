@@ -97,8 +97,8 @@ class Bodies:
         kept = self._kept.get(uid)
         if not isinstance(kept, bytes):
             return kept
-        raw: Raw
-        raw, size = marshal.loads(kept)
+        loaded: tuple[Raw, int] = marshal.loads(kept)
+        raw, size = loaded
         with self._budget.lock:
             if self._kept.get(uid) is kept:
                 self._hold(uid, raw, size, kept)

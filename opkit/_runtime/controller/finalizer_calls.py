@@ -134,7 +134,7 @@ class FinalizerCalls:
         if use is None:
             return None
         self._wait_reports.report_finalizers(node, use.reason)
-        report = skipped(f"its finalizers wait, because {self._usage.describe_cycle(node) or use.reason}")
+        report = skipped(f"its finalizers wait, because {self._usage.cycles.describe(node) or use.reason}")
         is_watched = is_deleting(raw) and self._selection.is_wanted(raw)
         report.result = success(_FALLBACK_RECHECK if use.ends_with_event and is_watched else _RECHECK)
         return report

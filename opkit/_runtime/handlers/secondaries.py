@@ -37,6 +37,8 @@ from opkit.errors import ApiError, NotSynced, PermanentError
 # The default of `name`. It is not `None`, which an unset field of a spec would turn into a request for a list.
 _ALL: Any = object()
 
+_MAY_BE_STALE = "may be stale in the cache; they are listed from the API server before the next reconcile"
+
 logger = logging.getLogger("opkit.secondary")
 
 
@@ -75,11 +77,13 @@ class ObjectReader(Protocol):
     @property
     def namespace_reader(self) -> ObjectReader | None: ...
 
-    def read(self, primary: Raw, namespace: str | None = None) -> list[Raw]: ...
+    def hold(self, primary: Raw) -> None: ...
+
+    def read(self, primary: Raw, namespace: str | None = None, name: str | None = None) -> list[Raw]: ...
 
     async def children(self, primary: Raw, labels: str, *, is_refreshed: bool) -> list[Raw]: ...
 
-    def names(self, primary: Raw) -> Collection[tuple[str | None, str]]: ...
+    def namespaces_of(self, primary: Raw, name: str) -> Collection[str | None]: ...
 
     def is_invalid_referrer(self, primary: Raw) -> bool: ...
 
@@ -191,12 +195,13 @@ class Secondaries:
         List possibly stale secondary objects from the API server before a handler is called, because `secondary()` does
         no I/O. Call `release` afterwards, even if this raises.
         """
-        problems = self._unrefreshed[identity(primary)] = {
-            reader: "may be stale in the cache; they are listed from the API server before the next reconcile"
-            for member in self._visible_to(handlers[0])
-            for reader in member._readers
-            if reader.needs_refresh(primary)
-        }
+        problems = self._unrefreshed[identity(primary)] = {}
+        for member in self._visible_to(handlers[0]):
+            for reader in member._readers:
+                if not reader.is_owned:
+                    reader.hold(primary)
+                if reader.needs_refresh(primary):
+                    problems[reader] = _MAY_BE_STALE
         # Most handlers with **kwargs never call it, and should not pay for the lists.
         if problems and any(one and ("secondary" in one.arguments or one in self._callers) for one in handlers):
             for reader in list(problems):
@@ -267,7 +272,9 @@ class Secondaries:
             return identity(raw) not in uids and query.covers(raw) and reader.includes(raw, primary)
 
         for reader in readers:
-            self.follow_ups.note_read(identity(primary), reader.resource, functools.partial(was_absent, reader))
+            self.follow_ups.note_read(
+                identity(primary), reader.resource, query.name, functools.partial(was_absent, reader)
+            )
 
     def owned(self, handler: Handler) -> list[Watched]:
         """Return the watches of the resources whose objects a handler may write with `cluster.sync`."""
@@ -352,7 +359,7 @@ class Secondaries:
         self, readers: list[ObjectReader], primary: Raw, handler: Handler, name: str | None
     ) -> set[str | None]:
         """Return the namespaces in which a primary object refers to a name, whether or not such an object exists."""
-        namespaces = {namespace for reader in readers for namespace, named in reader.names(primary) if named == name}
+        namespaces = set[str | None]().union(*(reader.namespaces_of(primary, name or "") for reader in readers))
         if namespaces or not any(reader.is_invalid_referrer(primary) for reader in readers):
             return namespaces
         # An invalid object may refer to any name. But its cleanup still needs those that come from a provider.
@@ -384,7 +391,7 @@ class Secondaries:
         own = metadata(primary).get("namespace")
         if namespace is None and child is not _ALL and own in self._named_in(readers, primary, handler, child):
             namespace = own
-        ranked = self._read_all(readers, primary, namespace)
+        ranked = self._read_all(readers, primary, namespace, None if child is _ALL else child or "")
         if len(readers) > 1:
             # If several watches have an object, prefer a whole body, and then the newest.
             ranked.sort(key=lambda pair: (not pair[0].options.metadata_only, version_number(pair[1]) or 0))
@@ -397,7 +404,7 @@ class Secondaries:
         return [(MetadataBody if id(raw) in partial else Body).of(raw) for raw in narrowed]
 
     def _read_all(
-        self, readers: list[ObjectReader], primary: Raw, namespace: str | None
+        self, readers: list[ObjectReader], primary: Raw, namespace: str | None, name: str | None
     ) -> list[tuple[ObjectReader, Raw]]:
         """Return the objects of these readers, each with its reader. Raises `NotSynced`, and has the run repeated."""
         uid = identity(primary)
@@ -407,7 +414,7 @@ class Secondaries:
             for reader in needed:
                 if reader in problems:
                     raise NotSynced(f"{reader.resource.kind_name} {problems[reader]}")
-            return [(reader, raw) for reader in readers for raw in reader.read(primary, namespace)]
+            return [(reader, raw) for reader in readers for raw in reader.read(primary, namespace, name)]
         except NotSynced:
             self._retry(uid, is_timed=any(reader in problems or reader.needs_refresh(primary) for reader in needed))
             raise

@@ -148,6 +148,7 @@ class Linker:
                 settings=runtime.settings,
                 writer=runtime.writer,
                 reports=self._wait_reports,
+                cycles=self._usage.cycles,
                 wake=referenced.kind.queue_finalizers,
                 lost_roles=referenced.kind.lost_roles,
                 now=runtime.clock.now,

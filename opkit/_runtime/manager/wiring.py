@@ -91,7 +91,7 @@ class Wiring:
         self._error_trackers: dict[KindState, ErrorTrackers] = {}
         self._low_runs = LowPriorityRuns()
         self.usage = ObjectUsage(runtime.settings.name, runtime.cluster, runtime.writer)
-        self.wait_reports = WaitReports(self.usage.describe_cycle, runtime.events, runtime.clock.now, runtime.defaults)
+        self.wait_reports = WaitReports(self.usage.cycles.describe, runtime.events, runtime.clock.now, runtime.defaults)
 
     def resource(self, resource: Resource, plans: Sequence[ResourcePlan]) -> ServedResource:
         """Create the caches and the controllers of a resource. Raises `StartupError`."""

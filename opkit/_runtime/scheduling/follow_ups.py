@@ -40,7 +40,8 @@ WasAbsent = Callable[[Raw], bool]
 class _Run:
     """Record what the active reconcile has read and written."""
 
-    reads: dict[tuple[str, str], list[WasAbsent]] = dataclasses.field(default_factory=dict)
+    reads: dict[tuple[tuple[str, str], str | None], list[WasAbsent]] = dataclasses.field(default_factory=dict)
+    """The reads by their kind and by the name that they asked for, which is `None` for a list."""
     created: set[Child] = dataclasses.field(default_factory=set)
     has_deleted: bool = False
 
@@ -81,16 +82,17 @@ class FollowUps:
         self.is_used = False
         """Whether any read was recorded. Until then, `finish` need not be called."""
 
-    def note_read(self, uid: str, resource: Resource, was_absent: WasAbsent) -> None:
+    def note_read(self, uid: str, resource: Resource, name: str | None, was_absent: WasAbsent) -> None:
         """Record a list, or a read by name that found nothing."""
         self.is_used = True
-        self._runs.setdefault(uid, _Run()).reads.setdefault(resource.kind_key, []).append(was_absent)
+        self._runs.setdefault(uid, _Run()).reads.setdefault((resource.kind_key, name), []).append(was_absent)
 
     def note_written(self, uid: str, resource: Resource, raw: Raw) -> None:
         """Record the response to a create or an apply."""
         if (run := self._runs.get(uid)) is None:
             return
-        if any(was_absent(raw) for was_absent in reversed(run.reads.get(resource.kind_key, ()))):
+        reads = [run.reads.get((resource.kind_key, name), []) for name in (metadata(raw).get("name"), None)]
+        if any(was_absent(raw) for group in reads for was_absent in reversed(group)):
             prefix = metadata(raw).get("generateName")
             run.created.add(Child(resource.kind_name, prefix or metadata(raw)["name"], is_generated=bool(prefix)))
 

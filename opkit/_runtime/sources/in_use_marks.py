@@ -40,7 +40,7 @@ def usable_from(raw: Raw) -> list[str | None] | None:
 def unrecorded(raw: Raw, namespaces: Iterable[str | None]) -> set[str]:
     """Return those namespaces of an object's referrers that its annotation needs, and lacks."""
     usable = usable_from(raw)
-    return set() if usable is None else {namespace for namespace in namespaces if namespace and namespace not in usable}
+    return set() if usable is None else set(filter(None, namespaces)).difference(usable)
 
 
 async def add(

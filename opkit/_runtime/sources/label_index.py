@@ -8,7 +8,7 @@ only with the queries under its features, and a new query only with the objects 
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping
+from collections.abc import Collection, Hashable, Iterable, Iterator, KeysView, Mapping
 from typing import NamedTuple, TypeVar
 
 from opkit._core.api.body import Raw, metadata
@@ -118,6 +118,10 @@ class LabelIndex:
         # A handler may have an older or newer body than the cache, with another selector.
         found = self._queries[query].uids if query in self._queries else self._search(query)
         return [uid for namespace in (found if namespaces is None else namespaces) for uid in found.get(namespace, ())]
+
+    def namespaces(self, query: LabelQuery) -> KeysView[str | None] | None:
+        """Return the namespaces in which a query has matches, or `None` if it has not been added."""
+        return self._queries[query].uids.keys() if query in self._queries else None
 
     def _matching(self, labeled: Labeled) -> Iterator[_Matches]:
         for feature in _features(labeled):

@@ -19,7 +19,7 @@ from opkit._runtime.cache.store import Store
 from opkit._runtime.observers.observer import Write
 from opkit._runtime.sources.overlay import Overlay
 from opkit._runtime.sources.reader import SecondaryReader, both_selectors
-from opkit._runtime.sources.secondary import Dependents, ResolvedSelector
+from opkit._runtime.sources.secondary import Dependents, Lookup, ResolvedSelector
 from opkit._runtime.writer.concurrency import map_concurrently
 from opkit._runtime.writer.writer import Writer
 
@@ -52,6 +52,7 @@ class LiveReader(SecondaryReader):
     async def refresh(self, primary: Raw) -> None:
         uid, namespaces = identity(primary), self._namespaces(primary)
         snapshot = self._snapshots[uid] = Overlay(Store(), WatchProgress())
+        self._changes += 1
         self._listed_for[uid] = namespaces
         denied = self._denied_for.setdefault(uid, set())
         names = self._dependents.names(primary)
@@ -89,6 +90,7 @@ class LiveReader(SecondaryReader):
         await map_concurrently(list_in, list(filter(selector.includes, namespaces)))
 
     def release(self, uid: str) -> None:
+        super().release(uid)
         self._snapshots.pop(uid, None)
         self._listed_for.pop(uid, None)
         self._denied_for.pop(uid, None)
@@ -113,10 +115,12 @@ class LiveReader(SecondaryReader):
         if response is not None or primary is not None:
             super().on_write(write, response, primary)
 
-    def _read_known(self, primary: Raw, required: list[str | None] | None = None) -> list[Raw]:
+    def _read_known(
+        self, primary: Raw, required: list[str | None] | None = None, lookup: Lookup | None = None
+    ) -> list[Raw]:
         if (snapshot := self._snapshots.get(identity(primary))) is not None:
-            return self._merge(snapshot, [], primary)
-        return super()._read_known(primary, required)
+            return self._merge(snapshot, [], primary, lookup)
+        return super()._read_known(primary, required, lookup)
 
     def _denied_lists(self, primary: Raw) -> set[Scope]:
         return self._denied_for.get(identity(primary), set())

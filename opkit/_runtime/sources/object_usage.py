@@ -8,19 +8,23 @@ from __future__ import annotations
 
 import collections
 import dataclasses
-import functools
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
-from opkit._core.api.body import finalizers, metadata
-from opkit._core.api.owner_references import is_deleted_by_finalizer
+from opkit._core.api.body import metadata
+from opkit._core.api.owner_references import deleting_owner, is_deleted_by_finalizer
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import TrackedResource
 from opkit._core.api.watch import WatchOptions
 from opkit._runtime.cache.store import Store, first_body
 from opkit._runtime.children.cross_namespace import has_orphaned_anchor
+from opkit._runtime.sources.cycles import Cycles
 from opkit._runtime.sources.protection import Protector
-from opkit._runtime.sources.usage_graph import Node, find_path, in_use_finalizers, waiting_lineage
-from opkit._runtime.writer.writer import Writer
+from opkit._runtime.sources.usage_graph import Node, in_use_finalizers, waiting_lineage
+from opkit._runtime.writer.writer import ObjectGone, Writer
+from opkit.errors import ApiError
+
+# A worker does not see deletions, so the oldest holders are forgotten instead.
+_REMEMBERED = 1_000
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -39,9 +43,12 @@ class ObjectUsage:
         self.protectors = collections.defaultdict[tuple[str, str], list[Protector]](list)
         """The protectors of each referenced kind, by its API group and plural."""
         self.caches: list[tuple[TrackedResource, Mapping[WatchOptions, Store]]] = []
+        self.cycles = Cycles(self._known_users, self._find)
         self._operator = operator
         self._cluster = cluster
         self._writer = writer
+        self._holders: dict[str, Node] = {}
+        """By the UID of an object with several uncached referrers: one of them, which is cheaper to get than a list."""
 
     async def find_use(self, target: Node) -> Use | None:
         """Return why an object's finalizers must wait, if they must. Raises `ApiError`."""
@@ -52,9 +59,30 @@ class ObjectUsage:
             for user in protector.cached_users(target.raw):
                 if not waiting_lineage(user, target, self._find):
                     return Use(user.describe_use(), ends_with_event=bool(held_by))
+        if (holder := self._holders.pop(target.uid, None)) and held_by and await self._is_unchanged(holder):
+            self._holders[target.uid] = holder
+            return Use(holder.describe_use())
         if users := await self._list_users(target):
+            self._remember_holder(target, users)
             return await self._find_outside_use(target, users)
         return Use(f"it still has the finalizer {held_by[0]}", ends_with_event=True) if held_by else None
+
+    def _remember_holder(self, target: Node, users: Sequence[Node]) -> None:
+        # An owned referrer may turn out to be a descendant, which does not hold the target.
+        known = [user for user in users if not user.has_unknown_references and deleting_owner(user.raw) is None]
+        if len(known) > 1:
+            # The middle one outlasts half of a mass deletion, in either direction.
+            self._holders[target.uid] = known[len(known) // 2]
+        if len(self._holders) > _REMEMBERED:
+            del self._holders[next(iter(self._holders))]
+
+    async def _is_unchanged(self, user: Node) -> bool:
+        """Return whether a listed referrer is unchanged on the API server."""
+        try:
+            live = await self._writer.get_live(user.resource, user.raw)
+        except (ApiError, ObjectGone):
+            return False
+        return metadata(live).get("resourceVersion") == metadata(user.raw).get("resourceVersion")
 
     async def _find_outside_use(self, target: Node, users: Sequence[Node]) -> Use | None:
         """Return a use by any object but the target's descendants, which can't be deleted before its finalizers run."""
@@ -81,20 +109,6 @@ class ObjectUsage:
             return True
         return not await has_orphaned_anchor(self._cluster, self._writer, self._operator, target.raw)
 
-    def describe_cycle(self, target: Node) -> str | None:
-        """Return the cycle that keeps a terminating object forever, with the remedy, if one is known."""
-        search = functools.partial(find_path, target, self._known_users)
-        if path := search(lambda user: user.uid == target.uid):
-            return f"its references form a cycle: {' -> '.join(map(str, path))}. Remove one of these references."
-        if len(in_use_finalizers(target.raw)) < len(finalizers(target.raw)):
-            return None  # another finalizer may yet delete the children
-        if path := search(lambda user: bool(waiting_lineage(user, target, self._find))):
-            return (
-                f"it owns {path[0]}, which forms a cycle with the references {' -> '.join(map(str, path))}. "
-                f"Delete {path[0]}, and use --cascade=foreground for such owners."
-            )
-        return None
-
     def _protectors_of(self, node: Node) -> Sequence[Protector]:
         return self.protectors.get(node.resource.kind_key, ())
 
@@ -102,8 +116,8 @@ class ObjectUsage:
         own = {name for protector in self._protectors_of(node) for name in protector.present(node.raw)}
         return [name for name in in_use_finalizers(node.raw) if name not in own]
 
-    def _known_users(self, node: Node) -> list[Node]:
-        return [user for protector in self._protectors_of(node) for user in protector.known_users(node.raw)]
+    def _known_users(self, node: Node) -> Iterator[Node]:
+        return (user for protector in self._protectors_of(node) for user in protector.known_users(node.raw))
 
     async def _list_users(self, node: Node) -> list[Node]:
         return [user for protector in self._protectors_of(node) for user in await protector.list_users(node.raw)]

@@ -13,7 +13,8 @@ from collections.abc import Iterable
 from opkit._core.api.body import Raw, identity, metadata
 from opkit._runtime.cache.progress import Scope, WatchProgress, version_number
 from opkit._runtime.cache.store import Store
-from opkit._runtime.sources.secondary import Key, Name, name_of
+from opkit._runtime.sources.label_index import add_member, remove_member
+from opkit._runtime.sources.secondary import Key, Lookup, Name, name_of
 
 # A delete response has no resource version that the watch could catch up with, so only the newest tombstones are kept.
 _MAX_TOMBSTONES = 10_000
@@ -27,6 +28,8 @@ class Overlay:
         self._progress = progress
         self._entries: dict[Scope, collections.OrderedDict[Name, tuple[Raw, tuple[Key, ...]]]] = {}
         self._index: dict[Key, dict[Name, Raw]] = {}
+        self._namespaces: dict[str, dict[str | None, None]] = {}
+        """The namespaces of the stored responses, by name."""
         self._deleted: collections.OrderedDict[str, float] = collections.OrderedDict()
         """By UID: the resource version up to which reads omit an object."""
 
@@ -54,6 +57,7 @@ class Overlay:
                 return  # responses can arrive out of order
             self._remove(scope, name)
         self._entries.setdefault(scope, collections.OrderedDict())[name] = (raw, keys)
+        add_member(self._namespaces, [name[1]], name[0])
         for key in keys:
             self._index.setdefault(key, {})[name] = raw
 
@@ -76,22 +80,40 @@ class Overlay:
         recorded = [(key, identity(raw)) for entries in self._entries.values() for key, (raw, _) in entries.items()]
         return {uid for key, uid in (*self._store.names().items(), *recorded) if namespace in (None, key[0])}
 
-    def merge(self, cached: list[Raw], keys: Iterable[Key]) -> list[Raw]:
+    def is_empty(self) -> bool:
+        """Return whether nothing is known beyond the cache, so that `merge` would change nothing."""
+        return not self._deleted and not self._namespaces
+
+    def merge(self, cached: list[Raw], keys: Iterable[Key], lookup: Lookup | None = None) -> list[Raw]:
         """
         Return one primary object's secondary objects: those in `cached`, updated with newer API responses.
 
-        `keys` are those under which the primary object's secondary objects are stored.
+        `keys` are those under which the primary object's secondary objects are stored. A lookup limits the responses
+        that are added.
         """
-        if not self._deleted and not any(self._entries.values()):
-            return cached
+        if not self._namespaces:
+            return self._existing(cached)
         found = {
             name_of(raw): raw
             for raw in cached
             if (newer := self._get(name_of(raw))) is None or not self.is_ahead(newer)
         }
         for key in keys:
-            found.update((name, raw) for name, raw in self._index.get(key, {}).items() if self.is_ahead(raw))
-        return [raw for raw in found.values() if (version_number(raw) or 0) > self._deleted.get(identity(raw), -1)]
+            found.update((name, raw) for name, raw in self._under(key, lookup).items() if self.is_ahead(raw))
+        return self._existing(found.values())
+
+    def _existing(self, found: Iterable[Raw]) -> list[Raw]:
+        deleted = self._deleted
+        return [
+            raw for raw in found if (uid := identity(raw)) not in deleted or (version_number(raw) or 0) > deleted[uid]
+        ]
+
+    def _under(self, key: Key, lookup: Lookup | None) -> dict[Name, Raw]:
+        stored = self._index.get(key, {})
+        if lookup is None or len(stored) <= 1:
+            return stored
+        namespaces = self._namespaces.get(lookup.name, ()) if lookup.namespace is None else [lookup.namespace]
+        return {name: stored[name] for namespace in namespaces if (name := (namespace, lookup.name)) in stored}
 
     def prune(self, scope: Scope) -> None:
         """
@@ -114,6 +136,7 @@ class Overlay:
         return entries[name][0] if entries and name in entries else None
 
     def _remove(self, scope: Scope, name: Name) -> None:
+        remove_member(self._namespaces, [name[1]], name[0])
         for key in self._entries[scope].pop(name)[1]:
             del self._index[key][name]
             if not self._index[key]:

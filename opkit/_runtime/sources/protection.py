@@ -20,6 +20,7 @@ import weakref
 from collections.abc import Callable, Collection, Iterable, Iterator
 
 from opkit._core.api.body import Raw, finalizers, identity, is_deleting
+from opkit._core.api.owner_references import deleting_owner
 from opkit._core.api.resource import TrackedResource
 from opkit._core.config.operator_name import dns_label
 from opkit._core.config.settings import Settings
@@ -28,6 +29,7 @@ from opkit._runtime.cache.informer import Informer
 from opkit._runtime.cache.progress import Scope, version_number
 from opkit._runtime.resource.lost_role import LostRoles
 from opkit._runtime.sources import in_use_marks
+from opkit._runtime.sources.cycles import Cycles
 from opkit._runtime.sources.listed_usage import ListedUsage, waits_only_for_dependents
 from opkit._runtime.sources.references import ReferenceIndex
 from opkit._runtime.sources.secondary import Name, name_of
@@ -79,6 +81,7 @@ class Protector:
         settings: Settings,
         writer: Writer,
         reports: WaitReports,
+        cycles: Cycles,
         wake: Callable[[Raw], None],
         lost_roles: LostRoles,
         now: Callable[[], float],
@@ -95,6 +98,7 @@ class Protector:
         self._settings = settings
         self._writer = writer
         self._reports = reports
+        self._cycles = cycles
         self._wake = wake
         self._lost_roles = lost_roles
         self._now = now
@@ -141,10 +145,9 @@ class Protector:
             for uid in informer.store:
                 self._on_referenced(informer, uid)
 
-    async def protect(self, raw: Raw, namespaces: Iterable[str | None]) -> bool:
+    async def protect(self, raw: Raw, namespaces: Collection[str | None]) -> bool:
         """Add the finalizers for referrers in these namespaces. Return whether any was missing."""
-        namespaces = set(namespaces)
-        wanted = {self._finalizer_of(namespace) for namespace in namespaces}
+        wanted = self._finalizers_for(namespaces)
         if is_deleting(raw) or not (wanted - set(finalizers(raw)) or (wanted and identity(raw) in self._releasing)):
             return False
         await self._add_marks(raw, sorted(wanted), self._unrecorded(raw, namespaces))
@@ -152,8 +155,7 @@ class Protector:
 
     def _unrecorded(self, raw: Raw, namespaces: Iterable[str | None]) -> set[str]:
         """Return the namespaces of referrers that neither a finalizer nor the annotation of an object would name."""
-        scope_of = self._referrers[0].informer.progress.scope_of
-        return in_use_marks.unrecorded(raw, (namespace for namespace in namespaces if scope_of(namespace) is None))
+        return in_use_marks.unrecorded(raw, namespaces) if self._is_cluster_wide() else set()
 
     async def _record_namespaces(self, name: Name) -> None:
         """Record the namespaces of an object's referrers. Repeat that only rarely, in case another client undoes it."""
@@ -183,13 +185,13 @@ class Protector:
         """Yield the cached objects that protect an object."""
         name = name_of(raw)
         for referrers in self._referrers:
-            for user in referrers.index.bodies(name):
-                if name in self._uses.get((referrers, identity(user)), (None, ()))[1]:
+            for user in referrers.index.bodies(name) if referrers.protects else ():
+                if (referrers, identity(user)) in self._uses and not self._is_own_name(referrers, user, name):
                     yield Node(referrers.resource.current, user)
 
-    def known_users(self, raw: Raw) -> list[Node]:
+    def known_users(self, raw: Raw) -> Iterator[Node]:
         """Return the objects that protect an object, according to the caches and the last list."""
-        return [*self.cached_users(raw), *self._kept.get(name_of(raw), ())]
+        return itertools.chain(self.cached_users(raw), self._kept.get(name_of(raw), ()))
 
     async def list_users(self, raw: Raw) -> list[Node]:
         """Return the objects that protect an object, according to the API server. Raises `ApiError`."""
@@ -219,9 +221,16 @@ class Protector:
     def _scope_of(self, finalizer: str) -> Scope:
         return None if (end := finalizer.removeprefix(self._prefix)) == _ALL_NAMESPACES else end
 
-    def _finalizer_of(self, namespace: str | None) -> str:
-        """Return the finalizer for a watch's scope, so that installations for other namespaces don't remove it."""
-        return self._prefix + (self._referrers[0].informer.progress.scope_of(namespace) or _ALL_NAMESPACES)
+    def _is_cluster_wide(self) -> bool:
+        return None in self._referrers[0].informer.progress.scopes
+
+    def _scopes_for(self, namespaces: Collection[str | None]) -> Collection[Scope]:
+        """Return the scopes of the watches that cover the referrers in some namespaces."""
+        return [None] if namespaces and self._is_cluster_wide() else namespaces
+
+    def _finalizers_for(self, namespaces: Collection[str | None]) -> set[str]:
+        """Return a finalizer for each watch's scope, so that installations for other namespaces don't remove it."""
+        return {self._prefix + (scope or _ALL_NAMESPACES) for scope in self._scopes_for(namespaces)}
 
     def _on_referrer(self, referrers: Referrers, uid: str) -> None:
         raw = referrers.informer.store.get(uid)
@@ -229,6 +238,8 @@ class Protector:
         after = (name_of(raw)[0], self._names_in(referrers, raw)) if raw is not None else (None, ())
         if after[1]:
             self._uses[referrers, uid] = after
+            if before != after or (raw is not None and deleting_owner(raw)):
+                self._cycles.note_change(uid)
         for (namespace, names), step in ((after, 1), (before, -1)) if before != after else ():
             for name in names:
                 counts = self._users.setdefault(name, collections.Counter())
@@ -251,8 +262,10 @@ class Protector:
         """Return the names that an object protects. Its deletion must not wait for one that waits for it."""
         if waits_only_for_dependents(raw):
             return ()
-        is_same_kind = referrers.resource.current.kind_key == self._resource.current.kind_key
-        return tuple(name for name in referrers.index.names(raw) if not (is_same_kind and name == name_of(raw)))
+        return tuple(name for name in referrers.index.names(raw) if not self._is_own_name(referrers, raw, name))
+
+    def _is_own_name(self, referrers: Referrers, raw: Raw, name: Name) -> bool:
+        return name == name_of(raw) and referrers.resource.current.kind_key == self._resource.current.kind_key
 
     def _on_referenced(self, informer: Informer, uid: str) -> None:
         if (raw := informer.store.get(uid)) is not None and is_deleting(raw):
@@ -268,8 +281,8 @@ class Protector:
         """Return the in-use finalizers of an object that this protector can remove."""
         return [name for name in finalizers(raw) if name.startswith(self._prefix)]
 
-    def _wanted(self, name: Name) -> set[str]:
-        return {self._finalizer_of(namespace) for namespace in self._users.get(name, ())}
+    def _is_wanted(self, name: Name, finalizer: str) -> bool:
+        return self._scope_of(finalizer) in self._scopes_for(self._users.get(name, ()))
 
     def _find(self, name: Name) -> Raw | None:
         return next(iter(self._writer.cached(self._resource.current, name[1], name[0])), None)
@@ -279,12 +292,18 @@ class Protector:
         if (raw := self._find(name)) is None:
             return
         namespaces = self._users.get(name, ())
-        if is_deleting(raw) or self._wanted(name) != set(self.present(raw)) or self._unrecorded(raw, namespaces):
+        if (
+            is_deleting(raw)
+            or self._finalizers_for(namespaces) != set(self.present(raw))
+            or self._unrecorded(raw, namespaces)
+        ):
             self._due[name] = None
             self._coordinator.add(self._queue, Request(self._key, self._now() + delay, _FINALIZER, reset_backoff=True))
 
     def _check_again(self, name: Name, uncached_users: list[Node], delay: float) -> None:
         self._kept.setdefault(name, []).extend(uncached_users)
+        if uncached_users:
+            self._cycles.invalidate()
         self._next_recheck = min(self._next_recheck, self._now() + delay)
 
     async def _serve(self, request: Request) -> Request | None:
@@ -292,6 +311,7 @@ class Protector:
         if request.triggers == RESYNC_ONLY or self._now() >= self._next_recheck:
             self._due |= dict.fromkeys(sorted(self._kept, key=str))
             self._next_recheck = math.inf
+            self._cycles.invalidate()  # nothing reports a change in the owners of a referrer's owner
         names, self._due = list(self._due), {}
         usages: dict[Scope, ListedUsage] = {}
         may_list, failures = self._now() >= self._next_list, list[tuple[Name, ApiError]]()
@@ -329,23 +349,23 @@ class Protector:
             return True
         await self.protect(raw, self._users.get(name, ()))
         await self._record_namespaces(name)
+        wanted = [finalizer for finalizer in self.present(raw) if self._is_wanted(name, finalizer)]
+        if wanted and is_deleting(raw):
+            self._check_again(name, [], _RECHECK)  # before its Event expires
+            self._report(raw, wanted, f"{next(self.cached_users(raw), 'another object')} refers to it")
         for finalizer in self.present(raw):
             scope = self._scope_of(finalizer)
-            if finalizer in self._wanted(name):
-                if is_deleting(raw):
-                    self._check_again(name, [], _RECHECK)  # before its Event expires
-                    self._report(raw, finalizer, f"{next(self.cached_users(raw), 'another object')} refers to it")
-            elif is_deleting(raw) or self._is_responsible(scope):
+            if not self._is_wanted(name, finalizer) and (is_deleting(raw) or self._is_responsible(scope)):
                 if scope not in usages and not may_list:
                     return False
                 if scope not in usages:
                     usages[scope] = await self._list(scope)
                 if (error := usages[scope].error) is not None:
-                    self._report(raw, finalizer, f"the objects that may refer to it can't be listed: {error}")
+                    self._report(raw, [finalizer], f"the objects that may refer to it can't be listed: {error}")
                     raise error
                 if users := usages[scope].holders_of(raw):
                     self._check_again(name, users, _URGENT_RECHECK if is_deleting(raw) else _RECHECK)
-                    self._report(raw, finalizer, users[0].describe_use())
+                    self._report(raw, [finalizer], users[0].describe_use())
                 else:
                     await self._release(raw, finalizer)
         return True
@@ -389,7 +409,7 @@ class Protector:
 
     async def _release(self, raw: Raw, finalizer: str) -> None:
         async with self._locks.setdefault(uid := identity(raw), asyncio.Lock()):
-            if finalizer in self._wanted(name_of(raw)):  # a referrer has arrived during the list
+            if self._is_wanted(name_of(raw), finalizer):  # a referrer has arrived during the list
                 return
             self._releasing.add(uid)
             with contextlib.suppress(ObjectGone):
@@ -398,7 +418,7 @@ class Protector:
             self._recorded.pop(uid, None)
         self._wake(raw)  # the filters drop the event of an own write
 
-    def _report(self, raw: Raw, finalizer: str, reason: str) -> None:
+    def _report(self, raw: Raw, held_by: list[str], reason: str) -> None:
         """Report why an object's deletion waits."""
         if is_deleting(raw):
-            self._reports.report(Node(self._resource.current, raw), reason, finalizer)
+            self._reports.report(Node(self._resource.current, raw), reason, held_by)

@@ -12,10 +12,9 @@ import asyncio
 import contextlib
 import logging
 import re
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 
 from opkit._core.api.body import Raw, identity, metadata, reference
-from opkit._core.api.names import dns_label_problems
 from opkit._core.api.protocol import ClusterApi, Mark, WatchScope
 from opkit._core.api.resource import Resource
 from opkit._core.api.watch import WatchOptions, cached_metadata
@@ -25,7 +24,7 @@ from opkit._runtime.cache.informer import Informer
 from opkit._runtime.cache.progress import Scope, version_number
 from opkit._runtime.observers.observer import Write
 from opkit._runtime.sources.overlay import Overlay, is_removed
-from opkit._runtime.sources.secondary import Dependents, name_of
+from opkit._runtime.sources.secondary import Dependents, Lookup, name_of
 from opkit._runtime.writer.concurrency import map_concurrently
 from opkit._runtime.writer.writer import Writer
 from opkit.errors import ApiError, Forbidden, NotSynced, is_not_leading
@@ -85,14 +84,28 @@ class SecondaryReader:
         """The unwatched namespaces in which this process has written secondary objects."""
         self._has_warned_of_reference = False
         self._refreshing = asyncio.Lock()
+        self._changes = 0
+        """The number of writes, lists and notices from the watch, each of which may change the result of `read`."""
 
     @property
     def resource(self) -> Resource:
         """Return the secondary resource."""
         return self._dependents.served_as.current
 
-    def read(self, primary: Raw, namespace: str | None = None) -> list[Raw]:
-        """Return a primary object's secondary objects, at least those in `namespace` if given. Raises `NotSynced`."""
+    def hold(self, primary: Raw) -> None:
+        """Let the reads of one handler call share a primary object's resolved references, until `release`."""
+        self._dependents.hold(primary, self._revision_of_inputs)
+
+    def _revision_of_inputs(self) -> object:
+        """Return a value that changes whenever the readers that this one depends on may read something else."""
+        return self.via and self.via._revision(), self.namespace_reader and self.namespace_reader._revision()
+
+    def _revision(self) -> object:
+        watch = (self._progress.scopes, len(self._progress.synced), len(self._progress.denied), len(self._denied))
+        return self._changes, self._dependents.changes, len(self._unknown), watch, self._revision_of_inputs()
+
+    def read(self, primary: Raw, namespace: str | None = None, name: str | None = None) -> list[Raw]:
+        """Return a primary object's secondary objects, at least those with a namespace and name. Raises `NotSynced`."""
         uid, kind = identity(primary), self.resource.kind_name
         self._dependents.check(primary)
         if uid in self._unknown:
@@ -100,8 +113,12 @@ class SecondaryReader:
                 f"a write to {kind} failed with an unknown outcome; they are listed again before the next reconcile"
             )
         is_narrowed = namespace is not None and self._spans_namespaces(primary)
-        found = self._read_known(primary, [namespace] if is_narrowed else None)
-        if denied := self._denied_namespaces(primary):
+        denied = self._denied_namespaces(primary)
+        lookup = None
+        if name is not None and (is_narrowed or not denied):
+            lookup = Lookup(name, namespace if self.resource.namespaced else None)
+        found = self._read_known(primary, [namespace] if is_narrowed else None, lookup)
+        if denied:
             # The last known objects of a forbidden namespace may be outdated, but must not look deleted.
             needed = {namespace} if is_narrowed else {metadata(raw).get("namespace") for raw in found}
             if needed & denied:
@@ -111,11 +128,11 @@ class SecondaryReader:
     def referenced(self, primary: Raw) -> tuple[tuple[str | None, str], ...]:
         """Return the names that a references function gives. Raises `NotSynced` or `PermanentError`."""
         self._dependents.check(primary)
-        return self.names(primary)
-
-    def names(self, primary: Raw) -> tuple[tuple[str | None, str], ...]:
-        """Return the last known names from a references function."""
         return self._dependents.names(primary) or ()
+
+    def namespaces_of(self, primary: Raw, name: str) -> Collection[str | None]:
+        """Return the namespaces in which a references function has last given a name."""
+        return self._dependents.namespaces_of(primary, name)
 
     def is_invalid_referrer(self, primary: Raw) -> bool:
         """Return whether a primary object's own references function fails for it, or can't be called."""
@@ -132,7 +149,9 @@ class SecondaryReader:
         if not denied or denied >= self._progress.scopes or not self._spans_namespaces(primary):
             return set()
         if self._dependents.names(primary) is not None:
-            denied = denied.intersection(self._namespaces(primary)) - self._named_namespaces(primary)
+            denied = denied.intersection(self._namespaces(primary)).difference(
+                self._dependents.named_namespaces(primary)
+            )
         return denied - {metadata(primary).get("namespace")}
 
     def _denied_lists(self, primary: Raw) -> set[Scope]:
@@ -161,12 +180,16 @@ class SecondaryReader:
         else:
             denied.discard(namespace)
 
-    def _read_known(self, primary: Raw, required: list[str | None] | None = None) -> list[Raw]:
+    def _read_known(
+        self, primary: Raw, required: list[str | None] | None = None, lookup: Lookup | None = None
+    ) -> list[Raw]:
         """Return the known secondary objects, if the `required` namespaces, by default all of them, are synced."""
         if required is None:
-            # Finding the namespaces of references is never skipped, because it warns of unwatched ones.
-            is_synced = self.is_owned and self._progress.synced >= self._progress.scopes
-            required = [] if is_synced else self._namespaces(primary)
+            scopes = self._progress.scopes
+            is_synced = self._progress.synced >= scopes
+            # Finding the namespaces also warns of references to unwatched ones.
+            is_watched = None in scopes or self._dependents.named_namespaces(primary) <= scopes
+            required = [] if is_synced and (is_watched or self._has_warned_of_reference) else self._namespaces(primary)
         for namespace in required:
             scope = self._progress.scope_of(namespace)
             if scope in self._progress.scopes and scope not in self._progress.synced:
@@ -177,10 +200,12 @@ class SecondaryReader:
                     f"{kind}{where} have not been listed, or the last list failed; if this persists, check the log for "
                     "the watch error and that the operator has the RBAC permissions list and watch"
                 )
-        return self._merge(self._overlay, self._dependents.cached(primary), primary)
+        return self._merge(self._overlay, self._dependents.cached(primary, lookup), primary, lookup)
 
-    def _merge(self, overlay: Overlay, cached: list[Raw], primary: Raw) -> list[Raw]:
-        return self._dependents.narrow(overlay.merge(cached, self._dependents.keys_of(primary)), primary)
+    def _merge(self, overlay: Overlay, found: list[Raw], primary: Raw, lookup: Lookup | None) -> list[Raw]:
+        if not overlay.is_empty():
+            found = overlay.merge(found, self._dependents.keys_of(primary, lookup), lookup)
+        return self._dependents.narrow(found, primary)
 
     async def children(self, primary: Raw, labels: str, *, is_refreshed: bool) -> list[Raw]:
         """
@@ -192,7 +217,9 @@ class SecondaryReader:
         return self._read_known(primary, [] if self._dependents.crosses_namespaces else None)
 
     def _belonging(self, raw: Raw, primary: Raw) -> Iterable[Raw]:
-        if set(self._dependents.keys_of(primary)).isdisjoint(self._dependents.lookup_keys(raw)):
+        namespace, name = name_of(raw)
+        keys = self._dependents.keys_of(primary, Lookup(name, namespace))
+        if set(keys).isdisjoint(self._dependents.lookup_keys(raw)):
             return ()
         return self._dependents.narrow([raw], primary)
 
@@ -233,7 +260,8 @@ class SecondaryReader:
                 raise
 
     def release(self, uid: str) -> None:
-        """Drop the secondary objects that were listed for only one reconcile. This reader lists none."""
+        """Drop what was kept for one handler call."""
+        self._dependents.release(uid)
 
     def forget(self, uid: str) -> None:
         """Forget the writes with an unknown outcome that a primary object's handler has sent."""
@@ -260,7 +288,7 @@ class SecondaryReader:
         scopes = self._scopes(namespace)
         if self._dependents.names(primary) is None or not scopes:
             return sorted(scopes, key=str)
-        wanted = self._named_namespaces(primary)
+        wanted = set(self._dependents.named_namespaces(primary))
         if None not in scopes and not wanted <= scopes:
             self._warn_of_reference(primary, min(map(str, wanted - scopes)))
             wanted &= scopes
@@ -268,15 +296,6 @@ class SecondaryReader:
             if selector.query.namespace is None:
                 wanted.update(filter(selector.includes, scopes))
         return sorted(wanted, key=str)
-
-    def _named_namespaces(self, primary: Raw) -> set[Scope]:
-        """Return the namespaces of a primary object's references by name, and of its selectors for one namespace."""
-        named = {namespace for namespace, _ in self._dependents.names(primary) or ()}
-        if not self.resource.namespaced:
-            return named
-        named.update(selector.query.namespace for selector in self._dependents.selectors(primary))
-        # The names come from a spec, so they may be invalid.
-        return {namespace for namespace in named if namespace and not dns_label_problems(namespace)}
 
     def _scopes(self, namespace: str | None) -> frozenset[Scope]:
         """Return the namespaces in which to look for the secondary objects of a primary object in `namespace`."""
@@ -311,6 +330,7 @@ class SecondaryReader:
                 self._put(overlay, raw)
 
         version = await self._stream(query, options, take)
+        self._changes += 1
         for uid in missing:
             overlay.delete(uid, version)
 
@@ -343,6 +363,7 @@ class SecondaryReader:
         `response` is `None` if the outcome is unknown. `primary` is the UID of the object whose handler sent the write,
         if any.
         """
+        self._changes += 1
         if not self._is_tracked(write, response, primary):
             return
         if response is None:
@@ -391,6 +412,7 @@ class SecondaryReader:
     def _put(self, overlay: Overlay, raw: Raw, *, is_selected: bool = True) -> None:
         if not metadata(raw).get("name") or not overlay.is_ahead(raw):
             return
+        self._changes += 1
         # A copy, because the writer still needs the response's managedFields.
         kept = cached_metadata(raw) if self.options.metadata_only else {**raw, "metadata": dict(raw["metadata"])}
         if not self._settings.keep_managed_fields:
@@ -404,10 +426,12 @@ class SecondaryReader:
         """
         Reconcile the primary objects whose handlers got `NotSynced`, now that the secondary resource's cache is synced.
         """
+        self._changes += 1
         self._wake()
 
     def on_advanced(self, scope: Scope) -> None:
         """Drop the stored write responses that the watch has caught up with."""
+        self._changes += 1
         self._overlay.prune(scope)
 
     def on_reset(self, scope: Scope) -> None:
@@ -415,6 +439,7 @@ class SecondaryReader:
         Drop the stored write responses of a namespace, because its watch has stopped or etcd was restored from a
         backup.
         """
+        self._changes += 1
         self._overlay.clear(scope)
         if scope not in self._progress.scopes:
             self._denied.discard(scope)

@@ -6,14 +6,16 @@ A namespace selector is a second reference of the same primary object, to the Na
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Iterator
+import dataclasses
+from collections.abc import Callable, Collection, Iterable, Iterator, Set
 from typing import Any, NamedTuple
 
-from opkit._core.api.body import Raw
+from opkit._core.api.body import Raw, identity
+from opkit._core.api.names import dns_label_problems
 from opkit._runtime.cache.store import Change, ChangeType
 from opkit._runtime.sources.label_index import Labeled, LabelQuery
 from opkit._runtime.sources.references import ChainedIndex, ReferenceIndex, names_among, selectors_among
-from opkit._runtime.sources.secondary import Dependents, Key, Name, ResolvedSelector, name_of
+from opkit._runtime.sources.secondary import Dependents, Key, Lookup, Name, ResolvedSelector, name_of
 from opkit._runtime.sources.targets import SelectorTarget, Target
 from opkit.errors import NotSynced, PermanentError
 
@@ -30,6 +32,44 @@ class NamespaceSource(NamedTuple):
     """A function that returns the namespace selectors that match the cached Namespace with a name."""
 
 
+class _Resolved:
+    """Index the references of one primary object, so that a read by name need not go through all of them."""
+
+    def __init__(self, names: tuple[Name, ...], selectors: list[ResolvedSelector], *, is_invalid: bool) -> None:
+        self.names = names
+        self.selectors = selectors
+        self.is_invalid = is_invalid
+        self.is_checked = False
+        self.named_namespaces: Set[str | None] | None = None
+        self.by_name: dict[str, set[str | None]] = {}
+        for namespace, name in names:
+            self.by_name.setdefault(name, set()).add(namespace)
+
+    def names_for(self, lookup: Lookup | None) -> tuple[Name, ...]:
+        """Return the names that a lookup asks for, or without one all names."""
+        if lookup is None:
+            return self.names
+        namespaces = self.by_name.get(lookup.name, set())
+        if lookup.namespace is not None:
+            namespaces = namespaces & {lookup.namespace}
+        return tuple((namespace, lookup.name) for namespace in namespaces)
+
+    def includes(self, raw: Raw) -> bool:
+        """Return whether an object is named or selected."""
+        namespace, name = name_of(raw)
+        return namespace in self.by_name.get(name, ()) or any(selector.matches(raw) for selector in self.selectors)
+
+
+@dataclasses.dataclass(slots=True)
+class _Held:
+    """Keep the references of a primary object during a handler call."""
+
+    revision: Callable[[], object]
+    resolved: _Resolved | None = None
+    inputs: object = None
+    """The body and the revision from which the references were resolved."""
+
+
 class Referenced(Dependents):
     """Relate the objects of one secondary resource to the primary objects that refer to them."""
 
@@ -40,18 +80,55 @@ class Referenced(Dependents):
         self._references = index
         self._labels = index.labels
         self._namespaces = namespaces
+        self._held: dict[str, _Held] = {}
+
+    def hold(self, primary: Raw, revision: Callable[[], object]) -> None:
+        self._held[identity(primary)] = _Held(revision)
+
+    def release(self, uid: str) -> None:
+        self._held.pop(uid, None)
+
+    def _resolved(self, primary: Raw) -> _Resolved:
+        held = self._held.get(identity(primary))
+        if held is None:
+            return self._resolve(primary)
+        inputs = (primary, held.revision())
+        if held.resolved is None or held.inputs != inputs:
+            held.resolved = self._resolve(primary)
+            held.inputs = inputs
+        return held.resolved
+
+    def _resolve(self, primary: Raw) -> _Resolved:
+        targets = self._references.targets(primary)
+        selectors = [
+            ResolvedSelector(target.objects, self._selected_namespaces(primary, target))
+            for target in selectors_among(targets)
+        ]
+        is_invalid = isinstance(self._references, ReferenceIndex) and not self._references.is_readable(primary)
+        return _Resolved(names_among(targets), selectors, is_invalid=is_invalid)
 
     def names(self, primary: Raw) -> tuple[Name, ...]:
-        return names_among(self._references.targets(primary))
+        return self._resolved(primary).names
+
+    def namespaces_of(self, primary: Raw, name: str) -> Collection[str | None]:
+        return self._resolved(primary).by_name.get(name, ())
+
+    def named_namespaces(self, primary: Raw) -> Set[str | None]:
+        resolved = self._resolved(primary)
+        if resolved.named_namespaces is None:
+            named = {namespace for namespace, _ in resolved.names}
+            if self.resource.namespaced:
+                named.update(selector.query.namespace for selector in resolved.selectors)
+                # The names come from a spec, so they may be invalid.
+                named = {namespace for namespace in named if namespace and not dns_label_problems(namespace)}
+            resolved.named_namespaces = named
+        return resolved.named_namespaces
 
     def is_invalid_referrer(self, primary: Raw) -> bool:
-        return isinstance(self._references, ReferenceIndex) and not self._references.is_readable(primary)
+        return self._resolved(primary).is_invalid
 
     def selectors(self, primary: Raw) -> list[ResolvedSelector]:
-        return [
-            ResolvedSelector(target.objects, self._selected_namespaces(primary, target))
-            for target in selectors_among(self._references.targets(primary))
-        ]
+        return self._resolved(primary).selectors
 
     def _selected_namespaces(self, primary: Raw, target: SelectorTarget) -> frozenset[str] | None:
         if target.namespaces is None or self._namespaces is None:
@@ -63,29 +140,38 @@ class Referenced(Dependents):
         return frozenset(name_of(raw)[1] for raw in candidates if target.namespaces.matches(Labeled.of(raw)))
 
     def check(self, primary: Raw) -> None:
-        self._references.check(primary)
-        if self._namespaces is not None:
-            self._namespaces.read(primary)
+        if not (resolved := self._resolved(primary)).is_checked:
+            self._references.check(primary)
+            if self._namespaces is not None:
+                self._namespaces.read(primary)
+            resolved.is_checked = True
 
     def lookup_keys(self, raw: Raw) -> tuple[Key, ...]:
         # Not the referrers, which can change while the secondary object stays the same.
         return name_of(raw), _ANY
 
-    def keys_of(self, primary: Raw) -> tuple[Key, ...]:
-        targets = self._references.targets(primary)
-        return (_ANY,) if selectors_among(targets) else names_among(targets)
+    def keys_of(self, primary: Raw, lookup: Lookup | None = None) -> tuple[Key, ...]:
+        resolved = self._resolved(primary)
+        return (_ANY,) if resolved.selectors else resolved.names_for(lookup)
 
     def narrow(self, found: list[Raw], primary: Raw) -> list[Raw]:
-        if not (selectors := self.selectors(primary)):
-            return found
-        names = set(self.names(primary))
-        return [raw for raw in found if name_of(raw) in names or any(selector.matches(raw) for selector in selectors)]
+        resolved = self._resolved(primary)
+        return list(filter(resolved.includes, found)) if resolved.selectors else found
 
-    def cached(self, primary: Raw) -> list[Raw]:
-        uids = [self._store.names().get(name, "") for name in self.names(primary)]
-        for selector in self.selectors(primary):
-            uids += self._labels.uids(selector.query, selector.namespaces)
+    def cached(self, primary: Raw, lookup: Lookup | None = None) -> list[Raw]:
+        resolved = self._resolved(primary)
+        uids = [self._store.names().get(name, "") for name in resolved.names_for(lookup)]
+        for selector in resolved.selectors:
+            uids += self._candidates(selector, lookup)
         return [raw for uid in dict.fromkeys(uids) if (raw := self._store.get(uid)) is not None]
+
+    def _candidates(self, selector: ResolvedSelector, lookup: Lookup | None) -> list[str]:
+        """Return the UIDs of a selector's matches or, for a lookup, of the objects that `narrow` has to check."""
+        if lookup is None:
+            return self._labels.uids(selector.query, selector.namespaces)
+        limits = (self._namespaces_with(lookup), self._labels.namespaces(selector.query), selector.namespaces)
+        namespaces = min((limit for limit in limits if limit is not None), key=len)
+        return [self._store.names().get((namespace, lookup.name), "") for namespace in namespaces]
 
     def forget(self, uid: str) -> None:
         super().forget(uid)
@@ -119,6 +205,9 @@ class Referenced(Dependents):
             (change, [key for key in after if key in before]),
             (left, [key for key in before if key not in after]),
         ]
+
+    def _has_same_primaries(self, raw: Raw, cached: Raw) -> bool:
+        return set(self._targets_for(raw)) == set(self._targets_for(cached))
 
     def _indexed(self, name: Name) -> Collection[Key]:
         cached = self._store.find(name[1], name[0], own_writes=False)

@@ -7,7 +7,7 @@ A reverse index makes the cost of a secondary object's event independent of the 
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 
 from opkit._core.api.body import Raw, identity, reference
 from opkit._runtime.cache.store import Store
@@ -100,9 +100,9 @@ class ReferenceIndex:
         """Return the UIDs of the primary objects that have a target."""
         return tuple(self._uids.get(target, ()))
 
-    def bodies(self, target: Target) -> list[Raw]:
+    def bodies(self, target: Target) -> Iterator[Raw]:
         """Return the cached objects that have a target."""
-        return [raw for uid in self._uids.get(target, ()) if (raw := self._primaries.get(uid)) is not None]
+        return (raw for uid in self._uids.get(target, ()) if (raw := self._primaries.get(uid)) is not None)
 
 
 class ChainedIndex:

@@ -9,10 +9,10 @@ rule 2.18 in docs/specification.md).
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Set
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from opkit._core.api.body import Raw, metadata, reference
+from opkit._core.api.body import Raw, identity, metadata, reference
 from opkit._core.api.children import is_kept, labeled_owner_of
 from opkit._core.api.resource import Resource, TrackedResource
 from opkit._core.safe_text import safe_repr
@@ -38,6 +38,13 @@ Key = str | Name
 
 Relate = Callable[[Raw], Iterable[Key]]
 """A function that returns the primary objects of a secondary object."""
+
+
+class Lookup(NamedTuple):
+    """Ask for the objects with a name, in one namespace or, with `None`, in any."""
+
+    name: str
+    namespace: str | None
 
 
 class ResolvedSelector(NamedTuple):
@@ -141,6 +148,8 @@ class Dependents:
         """Whether children may be in another namespace than their owner, and so have no owner reference."""
         self.is_local = is_local
         """A function that returns whether a mapper is known to relate only objects in the same namespace."""
+        self.changes = 0
+        """The number of changes to the cached objects so far."""
         self._keys: dict[str, tuple[Key, ...]] = {}
         self._uids: dict[Key, set[str] | tuple[str]] = {}
         """Most primary objects have one object of a kind, and a tuple is a quarter the size of a set."""
@@ -166,6 +175,7 @@ class Dependents:
 
     def on_change(self, change: Change) -> None:
         """Index a change of a secondary object, and queue reconciles of its primary objects."""
+        self.changes += 1
         # Index before filtering, because a filtered-out change may still change the owner.
         for seen_as, concerned in self._index(change):
             self._deliver(seen_as, concerned)
@@ -208,6 +218,9 @@ class Dependents:
         primary objects are reconciled at once.
         """
         namespace, name = name_of(raw)
+        cached = self._store.find(name, namespace, own_writes=False)
+        if cached is not None and self._has_same_primaries(raw, cached):
+            return
         # The deletion of a cached object reaches only the primaries in the index, which lags behind a change of owner.
         indexed = set(self._indexed((namespace, name)))
         keys = tuple(key for key in self.related(raw) if key not in indexed)
@@ -217,6 +230,14 @@ class Dependents:
             self._tracked[namespace, name] = keys
             if len(self._tracked) > _MAX_TRACKED:
                 del self._tracked[next(iter(self._tracked))]
+
+    def _has_same_primaries(self, raw: Raw, cached: Raw) -> bool:
+        """Return whether two bodies are known to have the same primary objects, without finding those."""
+        version = metadata(raw).get("resourceVersion")
+        return version is not None and (version, identity(raw)) == (
+            metadata(cached).get("resourceVersion"),
+            identity(cached),
+        )
 
     def _indexed(self, name: Name) -> Collection[Key]:
         """Return the primary objects that the deletion of the cached object with this name would trigger."""
@@ -234,6 +255,7 @@ class Dependents:
 
     def forget(self, uid: str) -> None:
         """Remove a secondary object that was evicted from the cache from the index, without triggering a reconcile."""
+        self.changes += 1
         self._predicates.forget(uid)
         self._move(uid, self._keys.get(uid, ()), ())
 
@@ -294,6 +316,20 @@ class Dependents:
         """Return the names of a primary object's secondary objects, or `None` if only the objects can tell."""
         return None
 
+    def namespaces_of(self, primary: Raw, name: str) -> Collection[str | None]:
+        """Return the namespaces in which `names` has a name."""
+        return ()
+
+    def named_namespaces(self, primary: Raw) -> Set[str | None]:
+        """Return the namespaces of a primary object's references by name, and of its selectors for one namespace."""
+        return frozenset()
+
+    def hold(self, primary: Raw, revision: Callable[[], object]) -> None:
+        """Keep a primary object's references until `release`, and resolve them again only if `revision` changes."""
+
+    def release(self, uid: str) -> None:
+        """Undo `hold`."""
+
     def selectors(self, primary: Raw) -> list[ResolvedSelector]:
         """Return the selectors that add secondary objects to those in `names`."""
         return []
@@ -309,17 +345,24 @@ class Dependents:
         """Return the keys under which a secondary object is found."""
         return self.related(raw)
 
-    def keys_of(self, primary: Raw) -> tuple[Key, ...]:
-        """Return the keys under which the secondary objects of a primary object are found."""
+    def keys_of(self, primary: Raw, lookup: Lookup | None = None) -> tuple[Key, ...]:
+        """Return the keys under which the secondary objects of a primary object, or those of a lookup, are found."""
         meta = metadata(primary)
         return str(meta.get("uid")), (meta.get("namespace"), str(meta.get("name")))
 
-    def cached(self, primary: Raw) -> list[Raw]:
-        """Return the cached secondary objects of a primary object."""
-        uids: set[str] = set()
-        for key in self.keys_of(primary):
-            uids.update(self._uids.get(key, ()))
-        return [raw for uid in uids if (raw := self._store.get(uid)) is not None]
+    def cached(self, primary: Raw, lookup: Lookup | None = None) -> list[Raw]:
+        """Return the cached secondary objects of a primary object, or at least those that a lookup asks for."""
+        # Owners are indexed by UID, and the results of a mapper by name.
+        uid_key, name_key = self.keys_of(primary)
+        uids: Collection[str] = self._uids.get(uid_key) or self._uids.get(name_key, ())
+        if lookup is not None and len(uids) > 1 and len(namespaces := self._namespaces_with(lookup)) < len(uids):
+            names = self._store.names()
+            uids = [uid for namespace in namespaces if (uid := names.get((namespace, lookup.name), "")) in uids]
+        return list(filter(None, map(self._store.get, uids)))
+
+    def _namespaces_with(self, lookup: Lookup) -> Set[str | None]:
+        """Return the namespaces in which a lookup may find a cached object."""
+        return self._store.namespaces_with(lookup.name) if lookup.namespace is None else {lookup.namespace}
 
     def __len__(self) -> int:
         """Return the number of secondary objects that have a primary object."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 import logging
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from opkit._core.api.body import finalizers, is_deleting, metadata
 from opkit._core.config.defaults import DefaultsInEffect
@@ -58,9 +58,10 @@ class WaitReports:
         self._defaults = defaults
         self._waits: dict[str, _Wait] = {}
 
-    def report(self, node: Node, reason: str, finalizer: str | None = None) -> None:
-        """Report why an object waits. `finalizer` is the in-use finalizer that holds it, if any."""
+    def report(self, node: Node, reason: str, held_by: Sequence[str] = ()) -> None:
+        """Report why an object waits. `held_by` has the in-use finalizers that hold it for this reason."""
         wait = self._wait_of(node)
+        finalizer = wait.finalizer if wait.finalizer in held_by else next(iter(held_by), None)
         what = f"The {'deletion' if is_deleting(node.raw) else 'cleanup'} of {node}"
         # With several in-use finalizers, the Event stays with one until that is removed.
         if wait.finalizer == finalizer or wait.finalizer not in finalizers(node.raw):
