@@ -47,6 +47,8 @@ class WatchProgress:
     def __init__(self) -> None:
         self.scopes: frozenset[Scope] = frozenset()
         self.synced: set[Scope] = set()
+        self.unsynced: set[Scope] = set()
+        """The watched namespaces that are not in `synced`."""
         self.denied: set[Scope] = set()
         """The namespaces whose last list the API server has denied."""
         self.versions: dict[Scope, int] = {}
@@ -71,6 +73,7 @@ class WatchProgress:
         Set the watched namespaces (`None` for the whole cluster), and forget the progress of those no longer watched.
         """
         removed, self.scopes = self.scopes - scopes, scopes
+        self.unsynced = set(scopes - self.synced)
         for scope in removed:
             self.synced.discard(scope)
             self.denied.discard(scope)
@@ -81,8 +84,10 @@ class WatchProgress:
         """Record whether the cache holds a complete list of a namespace (`None` for the whole cluster)."""
         if not is_synced:
             self.synced.discard(scope)
+            self.unsynced |= self.scopes & {scope}
         elif scope not in self.synced:
             self.synced.add(scope)
+            self.unsynced.discard(scope)
             for listener in self.listeners:
                 listener.on_synced()
 

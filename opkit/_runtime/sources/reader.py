@@ -143,19 +143,23 @@ class SecondaryReader:
         denied = self._denied_namespaces(primary)
         return _forbidden_error(self.resource.kind_name, denied) if denied and not self._dependents.is_local() else None
 
-    def _denied_namespaces(self, primary: Raw) -> set[Scope]:
-        """Return the forbidden namespaces that a primary object does not wait for."""
+    def _denied_namespaces(self, primary: Raw, among: Iterable[Scope] | None = None) -> set[Scope]:
+        """Return the forbidden namespaces that a primary object does not wait for, optionally only `among` some."""
         denied = self._denied_lists(primary)
-        if not denied or denied >= self._progress.scopes or not self._spans_namespaces(primary):
+        if not denied or not self._spans_namespaces(primary) or denied >= self._progress.scopes:
             return set()
+        own = metadata(primary).get("namespace")
+        if among is not None:
+            denied = denied.intersection(among)
         if self._dependents.names(primary) is not None:
-            denied = denied.intersection(self._namespaces(primary)).difference(
-                self._dependents.named_namespaces(primary)
-            )
-        return denied - {metadata(primary).get("namespace")}
+            selected = self._selected(primary, denied & self._scopes(own))
+            denied = selected.difference(self._dependents.named_namespaces(primary))
+        return denied - {own}
 
     def _denied_lists(self, primary: Raw) -> set[Scope]:
-        return self._denied | self._progress.denied
+        if self._denied and self._progress.denied:
+            return self._denied | self._progress.denied
+        return self._denied or self._progress.denied
 
     def _spans_namespaces(self, primary: Raw) -> bool:
         """Return whether a primary object's secondary objects can be in any watched namespace."""
@@ -175,7 +179,7 @@ class SecondaryReader:
             if namespace is None or is_not_leading(error):
                 raise
             denied.add(namespace)
-            if namespace not in self._denied_namespaces(primary):
+            if not self._denied_namespaces(primary, [namespace]):
                 raise
         else:
             denied.discard(namespace)
@@ -184,23 +188,27 @@ class SecondaryReader:
         self, primary: Raw, required: list[str | None] | None = None, lookup: Lookup | None = None
     ) -> list[Raw]:
         """Return the known secondary objects, if the `required` namespaces, by default all of them, are synced."""
+        if unsynced := self._unsynced(primary, required):
+            scope = min(unsynced, key=str)
+            kind, where = self.resource.kind_name, f" in namespace {scope}" if scope is not None else ""
+            raise NotSynced(
+                f"{kind}{where} have not been listed, or the last list failed; if this persists, check the log for "
+                "the watch error and that the operator has the RBAC permissions list and watch"
+            )
+        return self._merge(self._overlay, self._dependents.cached(primary, lookup), primary, lookup)
+
+    def _unsynced(self, primary: Raw, required: list[str | None] | None) -> set[Scope]:
+        """Return the watches whose lists a primary object must wait for."""
+        scopes = self._progress.scopes
+        unsynced = self._progress.unsynced
         if required is None:
-            scopes = self._progress.scopes
-            is_synced = self._progress.synced >= scopes
             # Finding the namespaces also warns of references to unwatched ones.
             is_watched = None in scopes or self._dependents.named_namespaces(primary) <= scopes
-            required = [] if is_synced and (is_watched or self._has_warned_of_reference) else self._namespaces(primary)
-        for namespace in required:
-            scope = self._progress.scope_of(namespace)
-            if scope in self._progress.scopes and scope not in self._progress.synced:
-                if scope in self._denied_namespaces(primary):
-                    continue
-                kind, where = self.resource.kind_name, f" in namespace {scope}" if scope is not None else ""
-                raise NotSynced(
-                    f"{kind}{where} have not been listed, or the last list failed; if this persists, check the log for "
-                    "the watch error and that the operator has the RBAC permissions list and watch"
-                )
-        return self._merge(self._overlay, self._dependents.cached(primary, lookup), primary, lookup)
+            if not unsynced and (is_watched or self._has_warned_of_reference):
+                return set()
+            required = self._namespaces(primary, unsynced)
+        unsynced = unsynced.intersection(map(self._progress.scope_of, required) if None in scopes else required)
+        return unsynced and unsynced - self._denied_namespaces(primary, unsynced)
 
     def _merge(self, overlay: Overlay, found: list[Raw], primary: Raw, lookup: Lookup | None) -> list[Raw]:
         if not overlay.is_empty():
@@ -249,7 +257,7 @@ class SecondaryReader:
         self._unknown.pop(uid, None)
 
     async def _list_stale(self, query: _Query, primary: Raw) -> None:
-        if query[0] in self._progress.denied and query[0] in self._denied_namespaces(primary):
+        if query[0] in self._progress.denied and self._denied_namespaces(primary, [query[0]]):
             return  # its watch retries the list
         with self._skip_if_forbidden(primary, query[0], self._denied):
             self._stale.discard(query)  # first, because it may become stale again during the request
@@ -274,8 +282,8 @@ class SecondaryReader:
         """
         self._stale.update((scope, None) for scope in self._progress.synced)
 
-    def _namespaces(self, primary: Raw) -> list[str | None]:
-        """Return the namespaces that can contain the secondary objects of a primary object."""
+    def _namespaces(self, primary: Raw, candidates: Collection[Scope] | None = None) -> list[str | None]:
+        """Return the namespaces that can contain a primary object's secondary objects, at least among `candidates`."""
         namespace, scopes = metadata(primary).get("namespace"), self._progress.scopes
         if (
             scopes
@@ -286,16 +294,19 @@ class SecondaryReader:
         ):
             return [namespace]
         scopes = self._scopes(namespace)
+        candidates = scopes if candidates is None else candidates
         if self._dependents.names(primary) is None or not scopes:
-            return sorted(scopes, key=str)
+            return sorted(candidates, key=str)
         wanted = set(self._dependents.named_namespaces(primary))
         if None not in scopes and not wanted <= scopes:
             self._warn_of_reference(primary, min(map(str, wanted - scopes)))
             wanted &= scopes
-        for selector in self._dependents.selectors(primary):
-            if selector.query.namespace is None:
-                wanted.update(filter(selector.includes, scopes))
-        return sorted(wanted, key=str)
+        return sorted(wanted | self._selected(primary, candidates), key=str)
+
+    def _selected(self, primary: Raw, candidates: Collection[Scope]) -> set[Scope]:
+        """Return the candidates that a primary object's cross-namespace selectors include."""
+        selectors = [selector for selector in self._dependents.selectors(primary) if selector.query.namespace is None]
+        return {scope for selector in selectors for scope in filter(selector.includes, candidates)}
 
     def _scopes(self, namespace: str | None) -> frozenset[Scope]:
         """Return the namespaces in which to look for the secondary objects of a primary object in `namespace`."""
