@@ -27,8 +27,8 @@ class MemoryCluster:
         self._all_watched = asyncio.Event()
         self._count = 0
 
-    def add(self, plural: str, name: str, spec: dict[str, Any] | None = None) -> None:
-        """Send the watch event for a new object."""
+    def add(self, plural: str, name: str, spec: dict[str, Any] | None = None) -> dict[str, Any]:
+        """Send the watch event for a new object, and return its body."""
         self._count += 1
         body = widget(name)
         if spec is not None:
@@ -40,6 +40,7 @@ class MemoryCluster:
             "generation": 1,
         }
         self._events[plural].put_nowait([("ADDED", body)])
+        return body
 
     async def watched(self) -> None:
         """Wait until all resources are watched."""

@@ -20,6 +20,17 @@ from tests.e2e.shared_queue.postgres_server import postgres_server
 from tests.e2e.shared_queue.redis_server import redis_server
 
 
+class _ReadableCluster(MemoryCluster):
+    """Keep the objects too, because a run from a shared queue first gets its object."""
+
+    def __init__(self) -> None:
+        super().__init__("widgets")
+        self.bodies: dict[str, dict[str, Any]] = {}
+
+    async def get(self, resource: object, name: str, namespace: str | None = None) -> dict[str, Any]:
+        return self.bodies[name]
+
+
 async def measure(options: Options) -> Row:
     collect_rarely()
     count = options.size(10_000, 50_000, options.objects)
@@ -39,12 +50,13 @@ async def measure(options: Options) -> Row:
         }
         for turn in range(options.size(3, 5, options.rounds)):
             for name, make in queues.items():
-                row.add("opkit", name, "runs/s", await _throughput(make(), count, turn))
+                row.add("opkit", name, "runs/s", await throughput(make(), count, turn))
     return row
 
 
-async def _throughput(queue: Any, count: int, turn: int) -> float:
-    registry, cluster, done, runs = opkit.Registry(), MemoryCluster("widgets"), asyncio.Event(), 0
+async def throughput(queue: Any, count: int, turn: int) -> float:
+    """Return the runs per second for this many new objects."""
+    registry, cluster, done, runs = opkit.Registry(), _ReadableCluster(), asyncio.Event(), 0
 
     @opkit.reconcile("example.com", "v1", "widgets", registry=registry)
     async def reconcile(name: str) -> None:
@@ -59,6 +71,7 @@ async def _throughput(queue: Any, count: int, turn: int) -> float:
     async with operating(registry, cluster, settings):
         begin = time.perf_counter()
         for number in range(count):
-            cluster.add("widgets", f"w{turn}-{number}")  # new names, because the queue still has the previous ones
+            name = f"w{turn}-{number}"  # new names, because the queue still has the previous ones
+            cluster.bodies[name] = cluster.add("widgets", name)
         await done.wait()
         return count / (time.perf_counter() - begin)
