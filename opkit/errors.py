@@ -456,6 +456,9 @@ class NotSynced(OpkitError, TemporaryError):
     ```
     """
 
+    _awaited: Any = None
+    """The lists after which the read can succeed, if they are known."""
+
 
 class OutcomeUnknown(OpkitError, TemporaryError):
     """

@@ -24,7 +24,7 @@ def version_number(raw: Any) -> int | None:
 class ProgressListener(Protocol):
     """Receive a call when a watch syncs, delivers events or is reset."""
 
-    def on_synced(self) -> None:
+    def on_synced(self, scope: Scope) -> None:
         """Receive notice that the cache of a namespace, or of the whole cluster, has synced or was denied."""
 
     def on_advanced(self, scope: Scope) -> None:
@@ -89,7 +89,7 @@ class WatchProgress:
             self.synced.add(scope)
             self.unsynced.discard(scope)
             for listener in self.listeners:
-                listener.on_synced()
+                listener.on_synced(scope)
 
     def set_denied(self, namespace: str, is_denied: bool) -> None:
         """Record whether the list of a namespace is denied, so that other namespaces need not wait for it."""
@@ -97,8 +97,8 @@ class WatchProgress:
             self.denied.discard(namespace)
         elif namespace not in self.denied:
             self.denied.add(namespace)
-            for listener in self.listeners if self.synced else ():
-                listener.on_synced()
+            for listener in self.listeners:
+                listener.on_synced(namespace)
 
     def advance(self, scope: Scope, batch: Batch) -> None:
         """Record the resource version of a batch of events that has been applied to the cache."""

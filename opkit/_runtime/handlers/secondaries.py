@@ -32,6 +32,7 @@ from opkit._runtime.observers.observer import Write
 from opkit._runtime.scheduling.follow_ups import FollowUps
 from opkit._runtime.scheduling.missing_kinds import MissingKinds
 from opkit._runtime.scheduling.scheduler import Scheduler
+from opkit._runtime.scheduling.sync_waits import WatchKey
 from opkit.errors import ApiError, NotSynced, PermanentError
 
 # The default of `name`. It is not `None`, which an unset field of a spec would turn into a request for a list.
@@ -172,10 +173,10 @@ class Secondaries:
         self.missing_kinds.note_unserved(self._unserved)
         self.wake()
 
-    def wake(self) -> None:
-        """Reconcile the objects whose handlers got `NotSynced`, regardless of their backoff."""
+    def wake(self, watch: WatchKey | None = None) -> None:
+        """Reconcile the objects whose handlers got `NotSynced` and need not wait any longer, despite their backoff."""
         for member in self._group:
-            member._scheduler.on_synced()
+            member._scheduler.on_synced(watch)
 
     def invalidate(self) -> None:
         """Make the next `secondary()` call list from the API server, because the caches may be stale."""
@@ -243,7 +244,7 @@ class Secondaries:
         """Raise `NotSynced` if `secondary()` has left out a forbidden namespace in this call for a primary object."""
         if (omission := self._omissions.get(identity(primary))) is not None:
             reader, error = omission
-            self._retry(identity(primary), is_timed=reader.needs_refresh(primary))
+            self._retry(identity(primary), error, is_timed=reader.needs_refresh(primary))
             raise error
 
     def _note_omissions(self, primary: Raw, handler: Handler, readers: Iterable[ObjectReader]) -> None:
@@ -251,7 +252,7 @@ class Secondaries:
         for reader in readers:
             if (error := reader.omission(primary)) is not None:
                 if handler is not self._plan.reconcile:
-                    self._retry(identity(primary), is_timed=reader.needs_refresh(primary))
+                    self._retry(identity(primary), error, is_timed=reader.needs_refresh(primary))
                     raise error
                 self._omissions[identity(primary)] = (reader, error)
                 if not self._has_warned_of_omission:
@@ -307,7 +308,7 @@ class Secondaries:
                     found[identity(raw)] = (reader.resource, raw)
             except (NotSynced, ApiError) as error:
                 logger.info("Not pruning the %s of %s yet: %s", reader.resource.kind_name, reference(primary), error)
-                self._retry(uid, is_timed=not reader.is_cached)
+                self._retry(uid, error, is_timed=not reader.is_cached)
         for member in members:
             if member._unserved and any(map(member._unserved.get, member._plan.owns)):
                 self._retry(uid, is_timed=False)
@@ -320,14 +321,14 @@ class Secondaries:
             return {name for reader in readers for name in reader.referenced(primary)}
         except (NotSynced, PermanentError) as error:
             logger.info("Not pruning the %s of %s yet: %s", resource.kind_name, reference(primary), error)
-            self._retry(identity(primary), is_timed=isinstance(error, NotSynced))
+            self._retry(identity(primary), error, is_timed=isinstance(error, NotSynced))
             return None
 
-    def _retry(self, uid: str, *, is_timed: bool) -> None:
-        """Reconcile an object again when a cache has synced, and with `is_timed` also after a delay."""
+    def _retry(self, uid: str, error: Exception | None = None, *, is_timed: bool) -> None:
+        """Reconcile an object again after the lists that an error needs, and with `is_timed` also after a delay."""
         if is_timed:
             self._scheduler.schedule_refresh(uid)
-        self._scheduler.wait_for_sync(uid)
+        self._scheduler.wait_for_sync(uid, error._awaited if isinstance(error, NotSynced) else None)
 
     def _visible_to(self, handler: Handler | None) -> list[Secondaries]:
         """
@@ -415,8 +416,9 @@ class Secondaries:
                 if reader in problems:
                     raise NotSynced(f"{reader.resource.kind_name} {problems[reader]}")
             return [(reader, raw) for reader in readers for raw in reader.read(primary, namespace, name)]
-        except NotSynced:
-            self._retry(uid, is_timed=any(reader in problems or reader.needs_refresh(primary) for reader in needed))
+        except NotSynced as error:
+            is_timed = any(reader in problems or reader.needs_refresh(primary) for reader in needed)
+            self._retry(uid, error, is_timed=is_timed)
             raise
 
     def _on_write(self, write: Write, response: Raw | None, written_by: WrittenBy | None) -> None:

@@ -18,6 +18,7 @@ from opkit._runtime.observers.observer import Observer
 from opkit._runtime.resource.selection import ControllerSelector, Selection
 from opkit._runtime.scheduling.edits import Edits
 from opkit._runtime.scheduling.priority import ListedObjects, LowPriorityRuns
+from opkit._runtime.scheduling.sync_waits import AwaitedLists, SyncWaits, WatchKey
 from opkit._workqueue.coordinator import ControllerQueue, Coordinator
 from opkit._workqueue.queue import Added
 from opkit._workqueue.requests import Request
@@ -68,7 +69,7 @@ class Scheduler:
         self._edits = Edits()
         self.secondary_listeners: list[Callable[[str, Change], None]] = []
         """The callbacks for each change of a secondary object that queues a reconcile. They get the primary UID."""
-        self._unsynced: dict[str, None] = {}
+        self._unsynced = SyncWaits()
         """The UIDs of the objects that wait for the cache of a secondary resource to sync."""
 
     def add_change(self, change: Change, *, follows_delete: bool) -> bool:
@@ -161,18 +162,17 @@ class Scheduler:
         """Queue a delayed reconcile of an object whose secondary objects could not be listed."""
         self.schedule(uid, _REFRESH_RETRY, Trigger.SECONDARY)
 
-    def wait_for_sync(self, uid: str) -> None:
-        """Reconcile an object again as soon as the cache of a secondary resource has synced."""
-        self._unsynced[uid] = None
+    def wait_for_sync(self, uid: str, lists: AwaitedLists | None) -> None:
+        """Reconcile an object again as soon as these lists of a secondary resource arrive, or with `None` any."""
+        self._unsynced.add(uid, lists)
 
     def stop_waiting(self, uid: str) -> None:
         """Undo `wait_for_sync`."""
-        self._unsynced.pop(uid, None)
+        self._unsynced.discard(uid)
 
-    def on_synced(self) -> None:
-        """Queue the reconciles that wait for a cache sync, regardless of their backoff."""
-        waiting, self._unsynced = self._unsynced, {}
-        for uid in waiting:
+    def on_synced(self, watch: WatchKey | None) -> None:
+        """Queue the reconciles whose wait for a cache sync ends with this watch, regardless of their backoff."""
+        for uid in self._unsynced.pop_ready(watch):
             self.schedule(uid, 0.0, Trigger.SECONDARY, reset_backoff=True)
 
     def raise_new_objects(self) -> None:
@@ -223,7 +223,7 @@ class SharedScheduler(Scheduler):
     def schedule_for_late_error(self, uid: str) -> None:
         """Do nothing, because a worker reads the object before each run, or after an earlier attempt."""
 
-    def wait_for_sync(self, uid: str) -> None:
+    def wait_for_sync(self, uid: str, lists: AwaitedLists | None) -> None:
         """Do nothing, because a worker lists the secondary objects from the API server."""
 
     def _awaits_first_run(self, uid: str) -> bool:

@@ -17,6 +17,7 @@ from opkit._runtime.cache.informer import Informer
 from opkit._runtime.cache.progress import Scope, WatchProgress
 from opkit._runtime.cache.store import Store
 from opkit._runtime.observers.observer import Write
+from opkit._runtime.scheduling.sync_waits import WatchKey
 from opkit._runtime.sources.overlay import Overlay
 from opkit._runtime.sources.reader import SecondaryReader, both_selectors
 from opkit._runtime.sources.secondary import Dependents, Lookup, ResolvedSelector
@@ -33,7 +34,7 @@ class LiveReader(SecondaryReader):
         self,
         dependents: Dependents,
         watch: Informer,
-        wake: Callable[[], None],
+        wake: Callable[[WatchKey], None],
         cluster: ClusterApi,
         writer: Writer,
         settings: WatchSettings,

@@ -23,6 +23,7 @@ from opkit._registry.plan.parts import Handler
 from opkit._runtime.cache.informer import Informer
 from opkit._runtime.cache.progress import Scope, version_number
 from opkit._runtime.observers.observer import Write
+from opkit._runtime.scheduling.sync_waits import AwaitedLists, WatchKey
 from opkit._runtime.sources.overlay import Overlay, is_removed
 from opkit._runtime.sources.secondary import Dependents, Lookup, name_of
 from opkit._runtime.writer.concurrency import map_concurrently
@@ -48,7 +49,7 @@ class SecondaryReader:
         self,
         dependents: Dependents,
         watch: Informer,
-        wake: Callable[[], None],
+        wake: Callable[[WatchKey], None],
         cluster: ClusterApi,
         writer: Writer,
         settings: WatchSettings,
@@ -122,7 +123,7 @@ class SecondaryReader:
             # The last known objects of a forbidden namespace may be outdated, but must not look deleted.
             needed = {namespace} if is_narrowed else {metadata(raw).get("namespace") for raw in found}
             if needed & denied:
-                raise _forbidden_error(kind, needed & denied)
+                raise self._forbidden_error(needed & denied)
         return found
 
     def referenced(self, primary: Raw) -> tuple[tuple[str | None, str], ...]:
@@ -141,7 +142,7 @@ class SecondaryReader:
     def omission(self, primary: Raw) -> NotSynced | None:
         """Return an error if `read` leaves out forbidden namespaces that might have secondary objects."""
         denied = self._denied_namespaces(primary)
-        return _forbidden_error(self.resource.kind_name, denied) if denied and not self._dependents.is_local() else None
+        return self._forbidden_error(denied) if denied and not self._dependents.is_local() else None
 
     def _denied_namespaces(self, primary: Raw, among: Iterable[Scope] | None = None) -> set[Scope]:
         """Return the forbidden namespaces that a primary object does not wait for, optionally only `among` some."""
@@ -189,12 +190,7 @@ class SecondaryReader:
     ) -> list[Raw]:
         """Return the known secondary objects, if the `required` namespaces, by default all of them, are synced."""
         if unsynced := self._unsynced(primary, required):
-            scope = min(unsynced, key=str)
-            kind, where = self.resource.kind_name, f" in namespace {scope}" if scope is not None else ""
-            raise NotSynced(
-                f"{kind}{where} have not been listed, or the last list failed; if this persists, check the log for "
-                "the watch error and that the operator has the RBAC permissions list and watch"
-            )
+            raise self._unsynced_error(primary, unsynced, is_narrowed=required is not None)
         return self._merge(self._overlay, self._dependents.cached(primary, lookup), primary, lookup)
 
     def _unsynced(self, primary: Raw, required: list[str | None] | None) -> set[Scope]:
@@ -209,6 +205,34 @@ class SecondaryReader:
             required = self._namespaces(primary, unsynced)
         unsynced = unsynced.intersection(map(self._progress.scope_of, required) if None in scopes else required)
         return unsynced and unsynced - self._denied_namespaces(primary, unsynced)
+
+    def _unsynced_error(self, primary: Raw, unsynced: set[Scope], *, is_narrowed: bool) -> NotSynced:
+        """Return the error for secondary objects in namespaces that have not been listed."""
+        where = "" if None in unsynced else f" in namespace {min(unsynced, key=str)}"
+        error = NotSynced(
+            f"{self.resource.kind_name}{where} have not been listed, or the last list failed; if this persists, check "
+            "the log for the watch error and that the operator has the RBAC permissions list and watch"
+        )
+        progress = self._progress
+        if self._denied or progress.denied >= progress.scopes:
+            return error  # any list can change which namespaces are skipped
+        if denied := unsynced & progress.denied:
+            error._awaited = AwaitedLists(progress, frozenset(denied), skips_denied=False)
+        elif is_narrowed or self._dependents.names(primary) is not None or not self._spans_namespaces(primary):
+            error._awaited = AwaitedLists(progress, frozenset(unsynced), skips_denied=True)
+        else:
+            error._awaited = AwaitedLists(progress, progress.scopes, skips_denied=True)
+        return error
+
+    def _forbidden_error(self, namespaces: set[Scope]) -> NotSynced:
+        """Return the error for secondary objects in namespaces that the operator may not list."""
+        error = NotSynced(
+            f"the operator may not list {self.resource.kind_name} in {', '.join(sorted(map(str, namespaces)))}, where "
+            "some may belong to this object; restore its Role there, remove the namespace from --watch-namespace, or "
+            "pass another namespace= to secondary()"
+        )
+        error._awaited = AwaitedLists(self._progress, frozenset(namespaces), skips_denied=False)
+        return error
 
     def _merge(self, overlay: Overlay, found: list[Raw], primary: Raw, lookup: Lookup | None) -> list[Raw]:
         if not overlay.is_empty():
@@ -433,12 +457,12 @@ class SecondaryReader:
         elif overlay.uids(*name_of(raw)):
             overlay.put(kept, ())  # hides the cached object, which has left the selector
 
-    def on_synced(self) -> None:
+    def on_synced(self, scope: Scope) -> None:
         """
         Reconcile the primary objects whose handlers got `NotSynced`, now that the secondary resource's cache is synced.
         """
         self._changes += 1
-        self._wake()
+        self._wake((self._progress, scope))
 
     def on_advanced(self, scope: Scope) -> None:
         """Drop the stored write responses that the watch has caught up with."""
@@ -456,15 +480,7 @@ class SecondaryReader:
             self._denied.discard(scope)
             for queries in (self._stale, *self._unknown.values()):
                 queries -= {query for query in queries if scope in (None, query[0])}
-
-
-def _forbidden_error(kind: str, namespaces: Iterable[Scope]) -> NotSynced:
-    """Return the error for secondary objects in namespaces that the operator may not list."""
-    return NotSynced(
-        f"the operator may not list {kind} in {', '.join(sorted(map(str, namespaces)))}, where some may belong to this "
-        "object; restore its Role there, remove the namespace from --watch-namespace, or pass another namespace= to "
-        "secondary()"
-    )
+            self._wake((self._progress, scope))
 
 
 def both_selectors(one: str | None, other: str | None) -> str | None:
