@@ -192,6 +192,7 @@ class Connection:
         total: float | None = None,
         read_timeout: float | None = None,
         is_list: bool = False,
+        takes_turns: bool = False,
     ) -> Response:
         """
         Send one request; return the response, which the caller must close. Raises `ApiError`.
@@ -199,7 +200,7 @@ class Connection:
         A 401 is retried with new credentials. A temporary failure is retried after each of the `backoffs`, unless that
         could apply a write twice. `total` limits the whole response and `read_timeout` each wait for data, in seconds;
         0 means no limit. With `is_list`, the default total timeout is longer, as long as data keeps arriving.
-        Lists and watches take turns to connect, because each watched namespace has its own. No other request waits.
+        `takes_turns` waits for a turn to connect. Watches and their lists do, because each namespace has its own.
         """
         target = f"{path}?{_encode_query(tuple(params.items()))}" if params else path
         body = None if payload is None else serialize(payload)
@@ -207,7 +208,6 @@ class Connection:
         if total is None:
             total, read_timeout = self._timeouts.total_and_read(read_timeout, is_list=is_list)
         pauses = iter(self._retries if backoffs is None else backoffs)
-        takes_turns = is_list or (params is not None and "watch" in params)
         logins = 0
         unconfirmed: ApiError | None = None
         attempts = itertools.count()

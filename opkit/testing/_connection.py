@@ -63,7 +63,7 @@ class ProcessConnection(SimulatedCluster):
         user_agent: str | None = None,
         backoffs: Sequence[float] | None = None,
         total: float | None = None,
-        is_list: bool = False,
+        takes_turns: bool = False,
     ) -> Response:
         """Send one of kopf's HTTP requests, once, and return the response. Raises `ApiError`."""
         from opkit.testing._http import client  # imports aiohttp, which only such operators need

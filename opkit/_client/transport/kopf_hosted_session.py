@@ -59,7 +59,7 @@ class HostedSession:
                 user_agent=self.headers.get("User-Agent"),
                 backoffs=(),
                 total=timeout.total or 0,
-                is_list=not is_write(method),  # kopf reads only lists, watches and API discovery
+                takes_turns=not is_write(method),  # kopf reads only lists, watches and API discovery
             )
         except ApiError as error:
             if error.status < 400 or error.status == 401 or is_not_leading(error):

@@ -6,12 +6,14 @@ import contextlib
 import kopf
 import pytest
 
-from opkit._client.connection import Connection
+from opkit._client.remote import RemoteCluster
 from opkit._client.transport.connection_slots import MAX_CONNECTING
+from opkit._core.api.protocol import WatchScope
+from opkit._core.api.resource import CRDS
 from opkit.errors import Unreachable
 
 COUNT = 3 * MAX_CONNECTING
-WATCH = {"params": {"watch": "true"}}
+WATCH = {"takes_turns": True}
 
 
 class SilentServer:
@@ -32,6 +34,15 @@ class SilentServer:
         self.requests += tasks
         return tasks
 
+    def watch(self, count, since):
+        async def consume():
+            async for _ in self.connection.watch(WatchScope(CRDS), since=since):
+                pass
+
+        tasks = [asyncio.create_task(consume()) for _ in range(count)]
+        self.requests += tasks
+        return tasks
+
     async def expect(self, count):
         """Return the next connections, and check that no more have arrived."""
         writers = [await self.accepted.get() for _ in range(count)]
@@ -46,7 +57,7 @@ def run(test, scheme):
         server = SilentServer()
         with contextlib.closing(await asyncio.start_server(server.accept, "127.0.0.1", 0)) as listener:
             url = f"{scheme}://127.0.0.1:{listener.sockets[0].getsockname()[1]}"
-            server.connection = Connection(logins=[lambda: kopf.ConnectionInfo(server=url)], retries=())
+            server.connection = RemoteCluster(logins=[lambda: kopf.ConnectionInfo(server=url)], retries=())
             await server.connection.open()
             try:
                 await asyncio.wait_for(test(server), 20)
@@ -61,10 +72,10 @@ def run(test, scheme):
     asyncio.run(main())
 
 
-@pytest.mark.parametrize("options", [WATCH, {"is_list": True}], ids=["watch", "list"])
-def test_a_failed_or_cancelled_attempt_lets_the_next_one_start(options):
+@pytest.mark.parametrize("since", ["1", None], ids=["watch", "list"])
+def test_a_failed_or_cancelled_attempt_lets_the_next_one_start(since):
     async def test(server):
-        tasks = server.request(COUNT, **options)
+        tasks = server.watch(COUNT, since)
         await server.expect(MAX_CONNECTING)
         tasks[0].cancel()
         (writer,) = await server.expect(1)
@@ -80,6 +91,16 @@ def test_other_requests_do_not_wait_for_watches(method):
         server.request(COUNT, **WATCH)
         await server.expect(MAX_CONNECTING)
         server.request(1, method)
+        await server.expect(1)
+
+    run(test, "https")
+
+
+def test_a_handlers_list_does_not_wait_for_watches():
+    async def test(server):
+        server.watch(COUNT, None)
+        await server.expect(MAX_CONNECTING)
+        server.requests.append(asyncio.create_task(server.connection.list(CRDS)))
         await server.expect(1)
 
     run(test, "https")
