@@ -36,6 +36,8 @@ class Internals:
         """Whether no other operator can use the cluster, as in a test."""
         self.must_send_apply: Callable[[Resource], bool] = lambda resource: False
         """A function that returns whether to send even an apply that changes nothing, as to meet a test's fault."""
+        self.must_send_list: Callable[[Resource], bool] = lambda resource: False
+        """A function that returns whether a test expects a list to fail, so that no watch may replace it."""
 
     @property
     def queue_client(self) -> QueueClient | None:

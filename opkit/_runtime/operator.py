@@ -376,6 +376,7 @@ class Operator:
             installation=self._internals.installation,
             is_only_operator=self._internals.is_only_operator,
             must_send_apply=self._internals.must_send_apply,
+            must_send_list=self._internals.must_send_list,
         )
         # Another thread or a signal may have called `stop` before the manager existed.
         if self._stop_called:

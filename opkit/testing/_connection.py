@@ -48,6 +48,10 @@ class ProcessConnection(SimulatedCluster):
         """Return whether the test has injected a fault that such a request would meet, so that it must be sent."""
         return self.faults.affects(verb, resource.plural)
 
+    def has_injected_error(self, verb: str, resource: Resource) -> bool:
+        """Return whether the test has made such a request fail."""
+        return self.faults.will_fail(verb, resource.plural)
+
     async def resolve(self, selector: ResourceSelector) -> Resource:
         self.learn(selector)
         return await super().resolve(selector)

@@ -78,7 +78,15 @@ class Lists(NamedTuple):
 class Peers:
     """Share the lists of one resource among the calls that concern one status field."""
 
-    def __init__(self, resource: Resource, field: str, cluster: ClusterApi, clock: Clock, forbidden: Outages) -> None:
+    def __init__(
+        self,
+        resource: Resource,
+        field: str,
+        cluster: ClusterApi,
+        clock: Clock,
+        forbidden: Outages,
+        must_send_list: Callable[[Resource], bool],
+    ) -> None:
         self._adoptions: weakref.WeakValueDictionary[str, asyncio.Lock] = weakref.WeakValueDictionary()
         self._reading = asyncio.Lock()
         self._resource = resource
@@ -86,6 +94,7 @@ class Peers:
         self._cluster = cluster
         self._clock = clock
         self._forbidden = forbidden
+        self._must_send_list = must_send_list
         self._listings: dict[Scope, Listing] = {}
         self._spacing = _Spacing()
         self._written: dict[Scope, float] = {}
@@ -115,7 +124,7 @@ class Peers:
     def _prefers_cluster_list(self, raw: Raw, namespaces: Collection[Scope]) -> bool:
         """Return whether a cluster-wide list is in use, or recent lists of other namespaces are costly to repeat."""
         now = self._clock.now()
-        if None in namespaces or now < self._next_cluster_list:
+        if None in namespaces or now < self._next_cluster_list or self._must_send_list(self._resource):
             return False
         recent = {scope: listing for scope, listing in self._listings.items() if now - listing.last_used <= _MAX_IDLE}
         own_scope = scope_of(raw, namespaces)
@@ -132,6 +141,9 @@ class Peers:
         finally:
             is_optional_request.reset(token)
         listing = self._listings[None]
+        if listing is not earlier:
+            for namespace in namespaces:  # otherwise, its next brief 403 would continue an old outage
+                self._forbidden.note_success(self._resource, namespace)
         self._listings = {None: listing}
         return Lists([listing], [], is_reused=listing is earlier, namespaces=namespaces)
 
@@ -201,7 +213,8 @@ class Peers:
         """Watch until a list has reached a resource version, if that is worthwhile. Return whether it has."""
         if self._clock.now() - listing.last_used > _MAX_IDLE:
             return False
-        if 0 < listing.version < until < math.inf and len(listing.by_uid) > FEW:
+        prefers_watch = len(listing.by_uid) > FEW and not self._must_send_list(self._resource)
+        if prefers_watch and 0 < listing.version < until < math.inf:
             batches = self._cluster.watch(WatchScope(self._resource, scope), since=str(listing.version))
             with contextlib.suppress(ApiError, TimeoutError):  # the caller lists instead
                 async with asyncio.timeout(_WATCH_TIMEOUT), contextlib.aclosing(batches):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 import random
+from collections.abc import Callable
 
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource
@@ -29,6 +30,7 @@ class ExternalState:
     events: EventRecorder
     defaults: DefaultsInEffect
     forbidden_lists: Outages
+    must_send_list: Callable[[Resource], bool]
     attempts: Attempts = dataclasses.field(default_factory=Attempts)
     crd_uids: dict[Resource, tuple[str | None, float]] = dataclasses.field(default_factory=dict)
     """The UID of each resource's CRD, and when to read it again."""
@@ -42,5 +44,7 @@ class ExternalState:
     def peers(self, resource: Resource, field: str) -> Peers:
         """Return the shared lists of a resource's objects, for one status field."""
         if (resource, field) not in self._peers:
-            self._peers[resource, field] = Peers(resource, field, self.cluster, self.clock, self.forbidden_lists)
+            self._peers[resource, field] = Peers(
+                resource, field, self.cluster, self.clock, self.forbidden_lists, self.must_send_list
+            )
         return self._peers[resource, field]

@@ -296,6 +296,7 @@ class Manager:
         installation: str | None = None,
         is_only_operator: bool = False,
         must_send_apply: Callable[[Resource], bool] = lambda resource: False,
+        must_send_list: Callable[[Resource], bool] = lambda resource: False,
     ) -> None:
         """
         Create the manager. `moment` returns the time on the clock that leader election uses.
@@ -327,6 +328,7 @@ class Manager:
         self._installation = installation
         self._is_only_operator = is_only_operator
         self._must_send_apply = must_send_apply
+        self._must_send_list = must_send_list
         self._election: Election | None = None
         self._queue_task: asyncio.Task[None] | None = None
         """The task that runs the shared queue client."""
@@ -594,6 +596,7 @@ class Manager:
             observer=self._observer,
             counters=self._counters,
             children=children,
+            must_send_list=self._must_send_list,
             run_numbers=itertools.count(_first_number(self._random)),
             queue_client=self._make_queue_client() if settings.queue.is_shared else None,
             kopf=self.kopf,

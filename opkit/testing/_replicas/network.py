@@ -347,6 +347,9 @@ class NetworkConnection(ProcessConnection):
     def has_injected_fault(self, verb: str, resource: Resource) -> bool:
         return self._server.faults.affects(verb, resource.plural)
 
+    def has_injected_error(self, verb: str, resource: Resource) -> bool:
+        return self._server.faults.will_fail(verb, resource.plural)
+
     def _reply(self, callback: Callable[[], None]) -> None:
         """Send a response over the simulated network: `callback` runs in this replica's process when it arrives."""
         self._pod.replies.send(functools.partial(self._arrive, callback))

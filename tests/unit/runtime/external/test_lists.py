@@ -338,3 +338,45 @@ def test_a_run_that_becomes_outdated_during_the_list_adopts_nothing(start, servi
     op.modify(app, {"spec": {"bucket": "right"}})
     op.advance(10)
     assert op.get(app).status["id"] == right
+
+
+@pytest.fixture
+def with_large_namespace(start):
+    """Return an operator that tries a cluster-wide list from its second check on."""
+    op = start(namespaces=[*TWO_NAMESPACES, "large"])
+    op.fail("get", "namespaces").times(100, status=403)
+    for number in range(12):
+        op.add("apps", f"app-{number}", "large")
+    op.drain()
+    return op
+
+
+@pytest.mark.rule("24.14")
+def test_a_cluster_wide_list_ends_the_outage_of_a_namespace(with_large_namespace, forbid_trial, mocker):
+    op = with_large_namespace
+    for name in ("first", "second"):
+        app = create(op, name)
+        forbid_trial(op)
+        op.delete(app)
+        op.drain()
+        assert op.exists(app)
+        mocker.stopall()
+        op.advance(400)
+        assert not op.exists(app)
+
+
+@pytest.mark.rule("24.14")
+@pytest.mark.parametrize("namespaces", [["default"], TWO_NAMESPACES], ids=len)
+def test_an_injected_list_failure_is_met_where_a_watch_would_do(start, namespaces):
+    op = start(namespaces=namespaces)
+    for number in range(12):
+        op.add("apps", f"app-{number}", namespaces[-1])
+    app = create(op, "second")
+    op.delete(create(op, "first"))
+    op.drain()
+    op.fail("list", "apps").once()
+    op.delete(app)
+    op.drain()
+    assert op.exists(app)
+    op.advance(10)
+    assert not op.exists(app)
