@@ -53,6 +53,11 @@ _URGENT_RECHECK, _RECHECK = 10.0, 300.0
 # After a list, the next one waits for this many times its duration, so that a mass deletion needs only a few.
 _LIST_SPACING = 5
 
+# If no deletion depends on it, the next list also waits for this many seconds per referrer, which keeps the cost of
+# many releases linear. A fast list is cheap at any size, so a multiple of its duration limits that wait.
+_PAUSE_PER_REFERRER = 0.01
+_MAX_LIST_SPACING = 500
+
 # Seconds until a wait is reported again after a referrer has left, so that a mass deletion needs few checks.
 _REPORT_DELAY = 1.0
 
@@ -110,6 +115,8 @@ class Protector:
         self._users: dict[Name, collections.Counter[str | None]] = {}
         """The number of cached referrers of each name, by their namespace."""
         self._due: dict[Name, None] = {}
+        self._postponed: dict[Name, None] = {}
+        """The names of the objects that are not terminating, and whose release waits for the next list."""
         self._kept: dict[Name, list[Node]] = {}
         """The names that are checked periodically, each with its uncached referrers, whose end no event reports."""
         self._recorded: dict[str, tuple[float, set[str]]] = {}
@@ -121,7 +128,10 @@ class Protector:
         self._locks = weakref.WeakValueDictionary[str, asyncio.Lock]()
         self._releasing: set[str] = set()
         """The UIDs of the objects with a removal whose outcome is not known, so that the cache can't be trusted."""
-        self._next_list, self._next_recheck = 0.0, math.inf
+        self._next_list = 0.0
+        self._pause_began = 0.0
+        self._longest_pause = 0.0
+        self._next_recheck = math.inf
         # The space keeps the key distinct from UIDs.
         self._key = f"protection of {resource.current.kind_name}"
         self._queue = ControllerQueue(self._key, InMemoryQueue(), self._serve, urgent=True)
@@ -312,14 +322,21 @@ class Protector:
             self._due |= dict.fromkeys(sorted(self._kept, key=str))
             self._next_recheck = math.inf
             self._cycles.invalidate()  # nothing reports a change in the owners of a referrer's owner
+        is_pause_over = self._now() >= self._end_of_pause()
+        if is_pause_over:
+            self._due |= self._postponed
+            self._postponed = {}
         names, self._due = list(self._due), {}
         usages: dict[Scope, ListedUsage] = {}
         may_list, failures = self._now() >= self._next_list, list[tuple[Name, ApiError]]()
         try:
             while names:
+                raw = self._find(names[-1])
+                is_urgent = raw is not None and is_deleting(raw)
                 try:
-                    if not await self._check(names[-1], usages, may_list):
-                        self._due[names[-1]] = None
+                    if not await self._check(names[-1], usages, may_list if is_urgent else is_pause_over):
+                        waiting = self._due if is_urgent else self._postponed
+                        waiting[names[-1]] = None
                 except ApiError as error:
                     self._due[names[-1]] = None
                     failures.append((names[-1], error))
@@ -340,7 +357,14 @@ class Protector:
     def _next_request(self) -> Request | None:
         if self._due:
             return Request(self._key, max(self._now(), self._next_list), _FINALIZER)
+        if self._postponed:
+            return Request(self._key, max(self._now(), min(self._end_of_pause(), self._next_recheck)), _FINALIZER)
         return Request(self._key, self._next_recheck, RESYNC_ONLY) if self._kept else None
+
+    def _end_of_pause(self) -> float:
+        """Return when an object that is not terminating may cause a list."""
+        # The pause shrinks as referrers leave, so that an uninstallation need not wait after deleting the last one.
+        return self._pause_began + min(self._longest_pause, _PAUSE_PER_REFERRER * len(self._uses))
 
     async def _check(self, name: Name, usages: dict[Scope, ListedUsage], may_list: bool) -> bool:
         """Add and remove one object's finalizers. Return `False` if that must wait for the next list."""
@@ -380,6 +404,7 @@ class Protector:
         """Return the names that objects in a scope refer to, according to the API server."""
         usage = ListedUsage(scope)
         began = self._now()
+        size = 0
         terminating = dict(self._terminating)
         relevant = [one for one in self._referrers if one.protects] or self._referrers
         for tracked in dict.fromkeys(one.resource for one in relevant):
@@ -393,6 +418,7 @@ class Protector:
                     is_lasting = self._writer.forbidden_lists.is_lasting(resource, scope)
                     usage.is_role_gone = isinstance(error, Forbidden) and is_lasting
                 continue
+            size += len(found)
             indexes = [referrers.index for referrers in relevant if referrers.resource is tracked]
             for raw, index in itertools.product(found, indexes):
                 usage.add(resource, raw, index)
@@ -404,7 +430,11 @@ class Protector:
                 and not any(usage.users_of(used, has_finalizer=scope in self._held_by(used)))
             }
             self._unused[scope] = (began, unused)
-        self._next_list = self._now() + _LIST_SPACING * (self._now() - began)
+        duration = self._now() - began
+        self._next_list = self._now() + _LIST_SPACING * duration
+        if not self._postponed:  # otherwise, the lists for terminating objects could postpone those forever
+            self._pause_began = self._next_list
+            self._longest_pause = min(_PAUSE_PER_REFERRER * size, _MAX_LIST_SPACING * duration)
         return usage
 
     async def _release(self, raw: Raw, finalizer: str) -> None:

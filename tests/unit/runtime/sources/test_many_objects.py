@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 import opkit
-from tests.support.work import count_calls
+from tests.support.work import count_calls, count_listed_objects
 from tests.unit.workqueue.backends.group import Group
 
 APPS = "apps.v1.example.com"
@@ -160,3 +160,43 @@ def test_a_cycle_that_closes_later_is_reported_among_many_referrers(event_inject
     op.advance(5)
     [cycle] = [event["message"] for event in op.list("events") if event["reason"] == "ReferenceCycle"]
     assert "App default/a5 -> App default/shared" in cycle
+
+
+@pytest.fixture
+def protecting(event_injector, registry):
+    """Return an operator with 60 Apps that protect a Secret each. A list takes 5 ms."""
+    opkit.references("secrets", of=APPS, protect=True, registry=registry)(lambda spec: spec["secret"])
+    opkit.reconcile(APPS, label_selector="!ignored", registry=registry)(lambda: None)
+    op = event_injector(registry)
+    for number in range(60):
+        op.add("secrets", f"s{number}")
+        op.add("apps", f"a{number}", spec={"secret": f"s{number}"})
+    op.advance(5)
+    op.fail("list", "apps").delay(0.005, n=1000)
+    return op
+
+
+@pytest.mark.rule("13.25")
+def test_releases_share_lists_and_end_with_the_last_referrer(protecting, mocker):
+    op = protecting
+    listed = count_listed_objects(op, mocker)
+    for number in range(60):
+        op.delete(("apps", f"a{number}"))
+        op.advance(0.05)
+    assert not any(secret.metadata.get("finalizers") for secret in op.list("secrets"))
+    assert sum(listed) <= 7 * 60
+
+
+@pytest.mark.rule("13.25")
+def test_a_pause_between_lists_delays_no_deletion_and_misses_no_referrer(protecting):
+    op = protecting
+    for number in range(4):
+        op.delete(("apps", f"a{number}"))
+        op.advance(0.05)
+    op.delete(("secrets", "s1"))
+    op.advance(0.05)
+    assert not op.exists("secrets", "s1")
+    op.add("apps", "uncached", labels={"ignored": "yes"}, spec={"secret": "s2"})
+    op.advance(1)
+    assert op.get("secrets", "s2").metadata["finalizers"]
+    assert not op.get("secrets", "s3").metadata.get("finalizers")
