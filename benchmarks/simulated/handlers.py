@@ -44,6 +44,11 @@ def with_children(wrap: Callable[[Any], Any] = lambda child: child, *, namespace
     return reconciling(reconcile, owns=["configmaps"], cross_namespace=namespace is not None)
 
 
+async def sync_and_read_child(name: str, cluster: opkit.Cluster, secondary: opkit.Secondary) -> None:
+    await cluster.sync([{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}}])
+    assert secondary("configmaps", name)
+
+
 def with_external(service: set[str], *, adopt: bool = False) -> opkit.Registry:
     """Keep an entry in the set for each Widget."""
 

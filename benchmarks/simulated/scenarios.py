@@ -245,12 +245,7 @@ def _terminating_provider(n: int) -> Steps:
     assert not op.exists(provider)
 
 
-@_scenario(
-    "release n protected Secrets",
-    40,
-    exempt=("objects", "cpu"),
-    reason="only a new list of the referrers proves that a Secret is unused",
-)
+@_scenario("release n protected Secrets", 40)
 def _protected(n: int) -> Steps:
     op = _operator(handlers.with_references(protect=True))
     for name in _names(n):
@@ -286,6 +281,16 @@ def _shared_queue(n: int, registry: opkit.Registry | None = None) -> Steps:
 @_scenario("shared queue: the same with a child each", 20)
 def _shared_queue_with_children(n: int) -> Steps:
     return _shared_queue(n, handlers.with_children())
+
+
+@_scenario(
+    "shared queue: the same, read with secondary()",
+    20,
+    exempt=("objects", "cpu"),
+    reason="only a new list has the writes of all workers, and no selector matches one owner's children",
+)
+def _shared_queue_with_reads(n: int) -> Steps:
+    return _shared_queue(n, handlers.reconciling(handlers.sync_and_read_child, owns=["configmaps"]))
 
 
 @_scenario("sharding: n owners, a replica joins, one dies", 60)

@@ -182,6 +182,7 @@ class PredicateChain:
         """
         self._evaluator = evaluator
         self._filters = filters
+        self.has_user_filters = filters != Filters()
         self._accepts = default_filter(strategy, metadata_only=metadata_only)
         if kopf_state is not None and not metadata_only:  # the content may have changed too
             self._accepts = kopf_state.ignored_by(self._accepts)

@@ -82,7 +82,7 @@ class ObjectReader(Protocol):
 
     def read(self, primary: Raw, namespace: str | None = None, name: str | None = None) -> list[Raw]: ...
 
-    async def children(self, primary: Raw, labels: str, *, is_refreshed: bool) -> list[Raw]: ...
+    async def children(self, primary: Raw, labels: str, *, is_refreshed: bool, is_reconcile: bool) -> list[Raw]: ...
 
     def namespaces_of(self, primary: Raw, name: str) -> Collection[str | None]: ...
 
@@ -298,13 +298,14 @@ class Secondaries:
         """
         self._runtime.flush_client_writes()
         uid, members = identity(primary), self._visible_to(handler)
+        is_reconcile = handler is self._plan.reconcile
         found: dict[str, tuple[Resource, Raw]] = {}
         for reader in [reader for member in members for reader in member._readers if reader.is_owned]:
             is_refreshed = uid in self._unrefreshed and reader not in self._unrefreshed[uid]
             try:
                 if self._omissions:
                     self.check_complete(primary)
-                for raw in await reader.children(primary, labels, is_refreshed=is_refreshed):
+                for raw in await reader.children(primary, labels, is_refreshed=is_refreshed, is_reconcile=is_reconcile):
                     found[identity(raw)] = (reader.resource, raw)
             except (NotSynced, ApiError) as error:
                 logger.info("Not pruning the %s of %s yet: %s", reader.resource.kind_name, reference(primary), error)

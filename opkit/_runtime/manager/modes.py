@@ -11,7 +11,7 @@ from opkit._core.timing.clock import Clock
 from opkit._runtime.controller.current_state import CurrentState
 from opkit._runtime.controller.shared_queue import LiveState, UncachedReader, WorkerReader, WorkerState
 from opkit._runtime.scheduling.scheduler import Scheduler, SharedScheduler
-from opkit._runtime.sources.live_reader import LiveReader
+from opkit._runtime.sources.live_reader import LiveReader, WatchingLiveReader
 from opkit._runtime.sources.reader import SecondaryReader
 from opkit._workqueue.queue import InMemoryQueue, Queue
 
@@ -46,4 +46,4 @@ def choose_mode(settings: Settings, client: QueueClient | None, clock: Clock) ->
 
     if role is Role.WORK:
         return Mode(make_queue, SharedScheduler, WorkerState, LiveReader, WorkerReader, has_watches=False)
-    return Mode(make_queue, SharedScheduler, LiveState, LiveReader, UncachedReader)
+    return Mode(make_queue, SharedScheduler, LiveState, WatchingLiveReader, UncachedReader)

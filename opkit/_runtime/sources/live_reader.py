@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
-from opkit._core.api.body import Raw, identity, metadata
-from opkit._core.api.marks import OWNER_LABEL
+from opkit._core.api.body import Raw, identity, is_deleting, metadata
+from opkit._core.api.marks import GROUP_LABEL, OWNER_LABEL
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.watch import WatchOptions
 from opkit._core.config.settings import WatchSettings
@@ -23,6 +23,9 @@ from opkit._runtime.sources.reader import SecondaryReader, both_selectors
 from opkit._runtime.sources.secondary import Dependents, Lookup, ResolvedSelector
 from opkit._runtime.writer.concurrency import map_concurrently
 from opkit._runtime.writer.writer import Writer
+
+# A list of this many children is cheap, and does not depend on the watch.
+_FEW_CHILDREN = 10
 
 
 class LiveReader(SecondaryReader):
@@ -97,7 +100,7 @@ class LiveReader(SecondaryReader):
         self._denied_for.pop(uid, None)
         self.forget(uid)
 
-    async def children(self, primary: Raw, labels: str, *, is_refreshed: bool) -> list[Raw]:
+    async def children(self, primary: Raw, labels: str, *, is_refreshed: bool, is_reconcile: bool) -> list[Raw]:
         if is_refreshed and identity(primary) not in self._unknown:
             return self.read(primary)
         options = WatchOptions(both_selectors(self.options.label_selector, labels), self.options.field_selector, True)
@@ -142,3 +145,30 @@ class LiveReader(SecondaryReader):
 
     def _may_have(self, namespace: str | None, name: str | None) -> bool:
         return True
+
+
+class WatchingLiveReader(LiveReader):
+    """
+    Propose the children to prune from the cache, in a process that both watches and runs handlers.
+
+    No selector matches the children of one owner, so a list for each run would be quadratic. If the cache lacks a
+    worker's write, its event triggers another reconcile, which prunes the child.
+    """
+
+    async def children(self, primary: Raw, labels: str, *, is_refreshed: bool, is_reconcile: bool) -> list[Raw]:
+        is_list_costly = labels == GROUP_LABEL and not is_refreshed and len(self._dependents) > _FEW_CHILDREN
+        if is_list_costly and is_reconcile and self._is_triggered_by_children(primary):
+            await SecondaryReader.refresh(self, primary)  # lists only what may be stale, as after a failover
+            return self._merge(self._overlay, self._dependents.cached(primary), primary, None)
+        return await super().children(primary, labels, is_refreshed=is_refreshed, is_reconcile=is_reconcile)
+
+    def _is_triggered_by_children(self, primary: Raw) -> bool:
+        """Return whether each change of a child that is not known here will trigger a reconcile of its owner."""
+        if self._dependents.has_filters or is_deleting(primary) or identity(primary) in self._unknown:
+            return False
+        scopes = map(self._progress.scope_of, self._namespaces(primary))
+        return all(scope in self._progress.synced and scope not in self._progress.denied for scope in scopes)
+
+    def _overlays(self) -> Iterable[Overlay]:
+        # The event of a reconcile's own write triggers nothing, so its response must outlast the run.
+        return (*super()._overlays(), self._overlay) if self.is_owned else super()._overlays()

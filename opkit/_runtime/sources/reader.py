@@ -239,7 +239,7 @@ class SecondaryReader:
             found = overlay.merge(found, self._dependents.keys_of(primary, lookup), lookup)
         return self._dependents.narrow(found, primary)
 
-    async def children(self, primary: Raw, labels: str, *, is_refreshed: bool) -> list[Raw]:
+    async def children(self, primary: Raw, labels: str, *, is_refreshed: bool, is_reconcile: bool) -> list[Raw]:
         """
         Return at least the metadata of a primary object's children that match a label selector, and possibly others.
 

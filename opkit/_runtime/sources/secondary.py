@@ -142,6 +142,7 @@ class Dependents:
         self._on_filtered = on_filtered
         self._relate = relate
         self._predicates = predicates
+        self.has_filters = predicates.has_user_filters
         self._kopf_state = kopf_state
         self.owner = owner
         self.crosses_namespaces = crosses_namespaces
