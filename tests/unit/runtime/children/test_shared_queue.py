@@ -69,6 +69,7 @@ def test_a_new_leader_prunes_a_child_that_its_cache_lacks(registry):
         group.watch("configmaps").hold()
         replace_child(group, app, "first")
         group.watcher.is_cut = True  # the leader steps down
+        group.modify(app, {"spec": {"child": "second"}})
         group.advance(120)
-        replace_child(group, app, "second")
+        assert group.exists("configmaps", "second")
         assert not group.exists("configmaps", "first")
