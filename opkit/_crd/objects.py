@@ -31,6 +31,7 @@ from opkit._crd.library_objects import (
 )
 from opkit._crd.model_types import is_model as is_model
 from opkit._crd.status import DEFAULT_STATUS, read_proposed_status, read_status
+from opkit._crd.type_caches import cached_by_type
 from opkit._crd.write_back.foreign import as_stored, link_models
 from opkit._crd.write_back.payloads import restored_body
 from opkit._crd.write_back.readings import Reading, Readings
@@ -490,7 +491,12 @@ def resource_args_of(cls: type) -> tuple[str, ...]:
 def selector_of(parts: tuple[Any, ...]) -> ResourceSelector:
     """Parse the strings, or the one `ResourceClass`, that name a resource. Raises `TypeError`."""
     is_class = len(parts) == 1 and isinstance(parts[0], type)
-    return ResourceSelector.parse(*(resource_args_of(parts[0]) if is_class else parts))
+    return _selector_of_class(parts[0]) if is_class else ResourceSelector.parse(*parts)
+
+
+@cached_by_type
+def _selector_of_class(cls: type) -> ResourceSelector:
+    return ResourceSelector.parse(*resource_args_of(cls))
 
 
 def _annotations(cls: type) -> Mapping[str, Any]:

@@ -34,8 +34,8 @@ class Internals:
         """The name from a generated Deployment, which tells operators with the default `settings.name` apart."""
         self.is_only_operator = False
         """Whether no other operator can use the cluster, as in a test."""
-        self.must_send_apply: Callable[[Resource], bool] = lambda resource: False
-        """A function that returns whether to send even an apply that changes nothing, as to meet a test's fault."""
+        self.must_send: Callable[[str, Resource], bool] = lambda verb, resource: False
+        """A function that returns whether to send a request that the cache could save, for a test's fault."""
         self.must_send_list: Callable[[Resource], bool] = lambda resource: False
         """A function that returns whether a test expects a list to fail, so that no watch may replace it."""
 

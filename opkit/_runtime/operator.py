@@ -375,7 +375,7 @@ class Operator:
             webhooks=self._internals.webhooks,
             installation=self._internals.installation,
             is_only_operator=self._internals.is_only_operator,
-            must_send_apply=self._internals.must_send_apply,
+            must_send=self._internals.must_send,
             must_send_list=self._internals.must_send_list,
         )
         # Another thread or a signal may have called `stop` before the manager existed.

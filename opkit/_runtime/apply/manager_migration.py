@@ -61,6 +61,10 @@ class ManagerMigration:
         live = {"metadata": {"managedFields": entries}}
         return handled is not None and any(former_managers(live, body, handled, self._operator, self._current).values())
 
+    def may_have_former_manager(self, entries: list[Raw]) -> bool:
+        """Return `False` if `has_former_manager` is false for any apply to an object with these `managedFields`."""
+        return any(may_be_former(str(entry.get("manager")), self._operator, self._current) for entry in entries)
+
     def has_co_owner(self, request: ApplyRequest, entries: list[Raw]) -> bool:
         """Return whether a child's creator or restorer shares fields with the applier in these `managedFields`."""
         live = {"metadata": {"managedFields": entries}}

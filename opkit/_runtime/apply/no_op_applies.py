@@ -4,23 +4,17 @@ Decide from the cache whether a handler's apply can be skipped.
 The cache may lag. A skip is safe only if the event that the cache lacks will reconcile the same object again, so the
 child must be in a working `owns=` watch and name that object as an owner. See rules 7.25 to 7.27 in
 docs/specification.md.
-
-Those conditions are checked for every apply. The decision on the ownership and the comparison of the fields are
-repeated only if their inputs have changed.
 """
 
 from __future__ import annotations
 
 import asyncio
 import dataclasses
-import hashlib
 import logging
 from collections.abc import Callable, Collection, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-import msgspec
-
-from opkit._core.api.body import Raw, identity, is_deleting, metadata
+from opkit._core.api.body import Raw, is_deleting, metadata
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource
 from opkit._kubemodel import field_sets
@@ -37,16 +31,8 @@ logger = logging.getLogger("opkit.objects")
 # Seconds until a schema is requested again, because a CRD's defaults can change.
 _SCHEMA_LIFETIME = 300.0
 
-_VOLATILE = ("resourceVersion", "managedFields")
 
-# Bytes. One digest is kept for each child.
-_DIGEST_SIZE = 15
-
-# By default, a Decimal is encoded like its string. The hook encodes a `SecretText`, and rejects all but strings.
-_ENCODER = msgspec.msgpack.Encoder(decimal_format="number", enc_hook=str.__str__)
-
-
-class _Fields(NamedTuple):
+class Fields(NamedTuple):
     """Pair the FieldsV1 tree of an apply's field manager with those of the object's other managers."""
 
     own: Raw
@@ -57,17 +43,39 @@ class OwnedCache:
     """Give access to the cache of one watch in a controller's `owns=`, and to the model of its kind."""
 
     def __init__(
-        self, store: Store, progress: WatchProgress, owners: Callable[[Raw], Collection[object]], cluster: ClusterApi
+        self,
+        store: Store,
+        progress: WatchProgress,
+        owners: Callable[[Raw], Collection[object]],
+        cluster: ClusterApi,
+        *,
+        has_selector: bool,
     ) -> None:
         """Create the view. `owners` returns the UIDs of the primary objects that a change of a child reconciles."""
         self.store = store
-        self.progress = progress
+        self.has_selector = has_selector
+        self._progress = progress
         self.owners = owners
         self._cluster = cluster
         self._models: dict[Resource, KindModel] = {}
         self._expires: float | None = None
         self._fetching = asyncio.Lock()
         store.keeps_applied_fields = True
+
+    def trusted_child(
+        self, resource: Resource, name: str, namespace: str | None, seen: float
+    ) -> tuple[Raw, PackedEntries | None] | None:
+        """
+        Return a cached child and its managed fields, if any later change of it will reconcile its `owners`.
+
+        `seen` is the newest resource version of the child that the run has read; infinite if it found it deleted.
+        """
+        if not self._progress.is_watching(namespace) or (found := self.store.current_child(name, namespace)) is None:
+            return None
+        child = found[0]
+        if child.get("apiVersion") != resource.api_version or (seen and seen > (version_number(child) or 0)):
+            return None
+        return None if is_deleting(child) else found
 
     def model(self, resource: Resource) -> KindModel:
         """Return the merge rules and defaults of the kind, as far as they are known."""
@@ -92,20 +100,31 @@ class OwnedCache:
 
 
 @dataclasses.dataclass(eq=False, slots=True)
-class CachedApply:
-    """Compare one apply with the cached child."""
+class ComparedApply:
+    """Describe an apply, and the caches with which it is compared."""
 
     resource: Resource
     manifest: Raw
     manager: str
+    caches: Sequence[OwnedCache]
+
+    def holds_for(self, response: Raw) -> bool:
+        """Return whether the apply would also change nothing in the child as a later write has returned it."""
+        fields = fields_of(relevant_entries(metadata(response).get("managedFields")), self.manager, self.resource)
+        models = [cache.model(self.resource) for cache in self.caches]
+        return fields is not None and any(
+            model.is_no_op(self.manifest, response, model.fields(*fields)) for model in models
+        )
+
+
+@dataclasses.dataclass(eq=False, slots=True)
+class CachedApply(ComparedApply):
+    """Compare one apply with the cached child."""
+
     owner: str
     """The UID of the object being reconciled."""
-    handled: str | None
-    """The same UID, unless the handler chose its own field manager."""
-    caches: Sequence[OwnedCache]
     may_skip: bool
     seen: float
-    """The newest resource version of the child that the run has read; infinite if the run found it deleted."""
     changes_ownership: Callable[[Raw, Raw, list[Raw]], bool]
     """A pure function of the manifest, the child's marks and its `managedFields` that forbids skipping the apply."""
     entries: list[Raw] | None = None
@@ -123,82 +142,40 @@ class CachedApply:
         """Return the FieldsV1 tree of this manager's last apply, or `None` unless a cache has its current state."""
         meta = self.manifest["metadata"]
         for cache in self.caches:
-            found = cache.store.applied_child(meta["name"], meta.get("namespace"))
-            if found is not None and (fields := self._fields(found[1].unpack())) is not None:
+            _, packed = cache.store.current_child(meta["name"], meta.get("namespace")) or (None, None)
+            if packed is not None and (fields := fields_of(packed.unpack(), self.manager, self.resource)) is not None:
                 return fields.own
         return None
 
-    def holds_for(self, response: Raw) -> bool:
-        """Return whether the apply would also change nothing in the child as a later write has returned it."""
-        fields = self._fields(relevant_entries(metadata(response).get("managedFields")))
-        return fields is not None and any(
-            cache.model(self.resource).is_no_op(self.manifest, response, *fields) for cache in self.caches
-        )
-
     def _compare(self) -> tuple[Raw | None, OwnedCache | None]:
         """Return the cached child if it is unchanged, or else its cache if the kind's schema could still show that."""
-        may_skip = self.may_skip and "resourceVersion" not in self.manifest["metadata"]  # the server checks that
+        meta = self.manifest["metadata"]
+        may_skip = self.may_skip and "resourceVersion" not in meta  # the server checks that
         for cache in self.caches:
-            if (found := self._trusted_child(cache)) is None:
+            found = cache.trusted_child(self.resource, meta["name"], meta.get("namespace"), self.seen)
+            if found is None or (packed := found[1]) is None or self.owner not in cache.owners(found[0]):
                 continue
-            child, packed = found
-            model, compared, uid = cache.model(self.resource), _fields_named_in(self.manifest, child), identity(child)
-            digest = self._digest(model, compared, packed) if may_skip else None
-            if digest is not None and cache.store.no_ops.get(uid) == digest:
-                return child, None
+            child = found[0]
             entries = packed.unpack()
-            fields = self._fields(entries)
+            fields = fields_of(entries, self.manager, self.resource)
             self.entries = entries if fields is not None else None
             if fields is None or self.changes_ownership(self.manifest, child, entries):
                 continue
-            if not may_skip or not model.is_no_op(self.manifest, compared, *fields):
-                return None, cache if may_skip and model.needs_schema else None
-            if digest is not None:
-                cache.store.no_ops[uid] = digest
-            return child, None
+            model = cache.model(self.resource)
+            if may_skip and model.is_no_op(self.manifest, child, model.fields(*fields), packed.compressed):
+                return child, None
+            return None, cache if may_skip and model.needs_schema else None
         return None, None
 
-    def _trusted_child(self, cache: OwnedCache) -> tuple[Raw, PackedEntries] | None:
-        """Return the cached child and its managed fields, if any later change of it will reconcile its owner."""
-        meta = self.manifest["metadata"]
-        if not cache.progress.is_watching(namespace := meta.get("namespace")):
-            return None
-        if (found := cache.store.applied_child(meta["name"], namespace)) is None:
-            return None
-        child = found[0]
-        is_current = child.get("apiVersion") == self.resource.api_version and (
-            not self.seen or self.seen <= (version_number(child) or 0)
-        )
-        return found if is_current and not is_deleting(child) and self.owner in cache.owners(child) else None
 
-    def _digest(self, model: KindModel, compared: Raw, packed: PackedEntries) -> bytes | None:
-        """Return a digest of all inputs of a comparison, or `None` if one has a value that can't be encoded."""
-        inputs = (model.number, self.manager, self.handled, self.manifest, compared, packed.compressed, packed.owner)
-        try:
-            # Unlike `==`, MessagePack tells 1 from True. Unlike JSON, it tells NaN from null.
-            return hashlib.sha256(_ENCODER.encode(inputs)).digest()[:_DIGEST_SIZE]
-        except (TypeError, ValueError, OverflowError, RecursionError):
-            return None
-
-    def _fields(self, entries: list[Raw]) -> _Fields | None:
-        """Split `managedFields` into those of this apply's manager and the others. Return `None` if it has none."""
-        wanted = {"manager": self.manager, "operation": "Apply", "apiVersion": self.resource.api_version}
-        for entry in entries:
-            if wanted.items() <= entry.items() and "subresource" not in entry:
-                return _Fields(
-                    field_sets.tree_of(entry), [field_sets.tree_of(other) for other in entries if other is not entry]
-                )
-        return None
-
-
-def _fields_named_in(manifest: Raw, child: Raw) -> Raw:
-    """Return the parts of a child that a comparison reads. That usually excludes its status and resource version."""
-    found = {key: child[key] for key in manifest if key in child}
-    meta = found["metadata"] = dict(child["metadata"])
-    for key in _VOLATILE:
-        if key not in manifest["metadata"]:
-            meta.pop(key, None)
-    return found
+def fields_of(entries: list[Raw], manager: str, resource: Resource) -> Fields | None:
+    """Split `managedFields` into those that a manager has applied and the others. Return `None` if it has none."""
+    wanted = {"manager": manager, "operation": "Apply", "apiVersion": resource.api_version}
+    for entry in entries:
+        if wanted.items() <= entry.items() and "subresource" not in entry:
+            others = [field_sets.tree_of(other) for other in entries if other is not entry]
+            return Fields(field_sets.tree_of(entry), others)
+    return None
 
 
 def kind_model(resource: Resource, schema: Raw | None = None) -> KindModel:

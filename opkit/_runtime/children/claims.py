@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 from typing import NamedTuple
 
-from opkit._core.api.body import Raw, identity, metadata, reference
+from opkit._core.api.body import Raw, identity, metadata
 from opkit._core.api.children import annotation_of
 from opkit._core.api.marks import (
     GROUP_LABEL,
@@ -17,7 +17,7 @@ from opkit._core.api.marks import (
 )
 from opkit._core.api.owner_references import controller_of, has_same_name, qualified_kind, references_of
 from opkit._runtime.children.decisions import Intent, PruneAction, WriteAction, decide_write, needs_origin
-from opkit._runtime.children.marks import RELEASED, RETAINED, Marks, Provenance, Relation, owner_name, read_marks
+from opkit._runtime.children.marks import RELEASED, RETAINED, Marks, Relation, origin_of, read_marks
 
 _OWNING = (WriteAction.OWN, WriteAction.ADOPT)
 
@@ -80,7 +80,7 @@ class Claim:
 
     def origin_of(self, child: Raw, uid: str) -> str:
         """Return the value of a child's `opkit/origin`."""
-        return str(Provenance(self.author.operator, reference(child), owner_name(self.owner, child), uid))
+        return origin_of(child, self.author.operator, self.owner, uid)
 
     def marked(self, manifest: Raw, action: WriteAction, stored: Raw | None, keep: str | None = None) -> Raw:
         """Return a manifest with the marks for an action. `keep` is the stored value of `opkit/keep`."""
@@ -109,6 +109,14 @@ class Claim:
             if changed := {key: value for key, value in wanted.items() if stored.get(key) != value}:
                 changes[part] = changed
         return changes
+
+    def has_final_marks(self, manifest: Raw, child: Raw, operator: str) -> bool:
+        """Return whether a create-only child, with its `managedFields`, is the owner's and needs no patch."""
+        if self.intent.is_retained:
+            return has_same_marks(manifest, child)
+        marks = self.marks_of(child, operator)
+        action = decide_write(marks, self.intent)
+        return action is WriteAction.OWN and not marks.is_restored and not self.changes(child, action, marks)
 
     def _reference_changes(self, live: Raw, action: WriteAction) -> Raw:
         """Return the merge patch that adds, updates or removes a create-only child's owner reference."""

@@ -154,6 +154,11 @@ def owner_name(owner: Raw, child: Raw) -> str:
     return f"{owner.get('kind')}/{reference(owner) if is_cross_namespace(owner, child) else owner['metadata']['name']}"
 
 
+def origin_of(child: Raw, operator: str, owner: Raw, uid: str) -> str:
+    """Return the value of a child's `opkit/origin`, with the parts of a `Provenance`."""
+    return f"{operator}:{reference(child)}:{owner_name(owner, child)}:{uid}"
+
+
 def _provenance_of(live: Raw) -> Provenance | None:
     """Parse an object's provenance annotation, unless it was copied from an object with another name."""
     child = reference(live)

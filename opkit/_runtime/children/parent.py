@@ -29,6 +29,8 @@ class Parent:
     """A function that returns the field managers of this operator's other controllers that reconcile the object."""
     find: Callable[[str], Awaitable[Sequence[tuple[Resource, Raw]]]]
     """A function that returns the known children that may match a label selector."""
+    count_children: Callable[[], int | None]
+    """A function that returns at least the number of children that `find` would, or `None` if only that can tell."""
     referenced: Callable[[Resource], Collection[tuple[str | None, str]] | None]
     """A function that returns the namespaces and names that the object refers to in a kind, or `None` if unknown."""
     requeue: Callable[[float], object]

@@ -39,11 +39,13 @@ class ChildrenState:
     """Whether another operator may have the same name and field managers."""
     is_only_operator: bool = False
     """Whether a test has declared that none has."""
-    must_send_apply: Callable[[Resource], bool] = lambda resource: False
-    """A function that returns whether a test needs even the applies to a resource that change nothing."""
+    must_send: Callable[[str, Resource], bool] = lambda verb, resource: False
+    """A function that returns whether a test needs even the requests that the cache could save."""
     has_name_conflict: bool = False
     """Whether such an operator has claimed a child."""
     reports: Reports = dataclasses.field(default_factory=Reports)
+    resources: dict[tuple[str, str], Resource] = dataclasses.field(default_factory=dict)
+    """By API version and kind: the resource that `sync` has last discovered."""
     synced: dict[int, None] = dataclasses.field(default_factory=dict)
     """The hashed UIDs of the children that this process has listed, and that another operator may list too."""
     relabeled: dict[str, dict[str, Relabeled]] = dataclasses.field(default_factory=dict)

@@ -7,14 +7,13 @@ See rules 13.13 to 13.19 in docs/specification.md.
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Collection, Iterable, Mapping, Sequence
-from typing import Any, NamedTuple
+from collections.abc import Collection, Iterable, Sequence
+from typing import Any
 
 from opkit._core.api.body import Body, Raw, metadata, reference
-from opkit._core.api.children import DATA_KINDS, CreateOnly, Retained, annotation_of, group_label_value
-from opkit._core.api.marks import GROUP_LABEL, KEEP_ANNOTATION
+from opkit._core.api.children import DATA_KINDS, annotation_of, group_label_value
+from opkit._core.api.marks import GROUP_LABEL, KEEP_ANNOTATION, PARTS
 from opkit._core.api.resource import Resource
-from opkit._crd.library_objects import is_library_object
 from opkit._runtime.apply.field_record import record_key
 from opkit._runtime.children.claims import Claim, has_same_marks
 from opkit._runtime.children.copied_marks import CopiedMarks
@@ -23,10 +22,12 @@ from opkit._runtime.children.decisions import Intent, WriteAction, decide_write
 from opkit._runtime.children.definitions import Definitions
 from opkit._runtime.children.executor import Executor
 from opkit._runtime.children.failures import Failures
-from opkit._runtime.children.manifests import add_owner, list_of, manifest_of, owner_reference
+from opkit._runtime.children.listed import Listed, pack, unpack
+from opkit._runtime.children.manifests import add_owner, manifest_of, owner_reference
 from opkit._runtime.children.marks import Marks, Relation, is_cross_namespace
 from opkit._runtime.children.parent import Parent
 from opkit._runtime.children.pruning import Pruner
+from opkit._runtime.children.shapes import ShapeComparison, Unchanged
 from opkit.errors import AlreadyExists, ApiError
 
 _Key = tuple[tuple[str, str], str | None, str]
@@ -45,60 +46,16 @@ class Synced:
         return _key_of(resource, raw) in self.children
 
 
-class _Listed(NamedTuple):
-    """Pair a manifest with its wrappers."""
-
-    manifest: Raw
-    is_create_only: bool
-    is_retained: bool
-
-
 @dataclasses.dataclass(eq=False, slots=True)
 class _Child:
     resource: Resource
     manifest: Raw
     """The manifest with the marks of a new child."""
-    key: _Key
     claim: Claim
     known_marks: Marks | None = None
     """The marks of the cached child, if they differ from the manifest's."""
-
-    def __str__(self) -> str:
-        return f"{self.resource.kind} {reference(self.manifest)}"
-
-
-def as_list(children: Iterable[Any]) -> list[Any]:
-    """Return the argument of `cluster.sync` as a list. Raises `TypeError` for a single body."""
-    # A pydantic model is iterable too.
-    if isinstance(children, (Mapping, str, bytes)) or not isinstance(children, Iterable) or is_library_object(children):
-        raise TypeError(f"cluster.sync() takes a list of bodies, not a {type(children).__name__}")
-    return list(children)
-
-
-def _unpack(body: Any, manifests: list[_Listed], is_create_only: bool = False, is_retained: bool = False) -> Any:
-    """Append the manifests of one argument to a list. Return the argument with their indexes in their place."""
-    if isinstance(body, CreateOnly):
-        return _unpack(body.body, manifests, True, is_retained)
-    if isinstance(body, Retained):
-        return _unpack(body.body, manifests, is_create_only, True)
-    if body is None:
-        return None
-    if isinstance(body, (list, tuple, bool, str)):
-        raise TypeError(
-            f"cluster.sync(): each child must be a body or None, not a {type(body).__name__}; unpack a nested list "
-            "with *, and write `body if condition else None` for an optional child"
-        )
-    if (found := list_of(body)) is not None:
-        return {**found, "items": [_unpack(item, manifests, is_create_only, is_retained) for item in found["items"]]}
-    manifests.append(_Listed(manifest_of(body, "sync", overwrites=not is_create_only), is_create_only, is_retained))
-    return len(manifests) - 1
-
-
-def _pack(layout: Any, stored: Sequence[Body]) -> Body | None:
-    """Replace the indexes in a result of `_unpack` with the stored bodies."""
-    if isinstance(layout, dict):
-        return Body({**layout, "items": [_pack(one, stored) for one in layout["items"]]})
-    return None if layout is None else stored[layout]
+    unchanged: Unchanged | None = None
+    """The apply, if it would have changed nothing when the call began."""
 
 
 class ChildSync:
@@ -109,10 +66,10 @@ class ChildSync:
         self._executor = executor
         self._state = executor.state
         self._synced = synced
-        self._manifests: list[_Listed] = []
+        self._manifests: list[Listed] = []
         self._reference = owner_reference(parent.raw)
         self._earlier_crds = Definitions()
-        self._parent_key = _key_of(parent.resource, parent.raw)
+        self._shapes = ShapeComparison(executor, parent.raw, self._reference)
 
     async def sync(self, bodies: Sequence[Any], group: str | None, adopt: bool | None) -> list[Body | None]:
         """Validate all bodies, write them in order, and then prune the group's other children."""
@@ -127,11 +84,27 @@ class ChildSync:
                 "would delete each other's children; rename one with controller="
             )
         label = group_label_value(name)
-        layout = [_unpack(body, self._manifests) for body in bodies]
-        children = [await self._prepare(listed, label, adopt) for listed in self._manifests]
+        layout = [unpack(body, self._manifests) for body in bodies]
+        found = [self._find_unchanged(listed, label, adopt) for listed in self._manifests]
+        unchanged = list(filter(None, found))
+        if len(unchanged) == len(found) > 0 and not self._parent.crosses_namespaces:
+            stored = await self._skip_all(name, label, unchanged)
+        else:
+            # A finalizer that syncs a backup Job must not delete the server that the reconcile handler created.
+            may_prune = self._parent.is_reconciling or group is not None or not bodies
+            stored = await self._sync_all(name, label, await self._prepare_all(found, label, adopt), may_prune)
+        return [pack(part, stored) for part in layout]
+
+    async def _skip_all(self, name: str, label: str, children: Sequence[Unchanged]) -> list[Body]:
+        """Return the cached children of a call that needs no write, and prune the group's other children."""
+        self._reserve(name, children)
+        stored = list(map(self._skip, children))
+        if self._state.relabeled or self._parent.count_children() != len(children):
+            await Pruner(self._parent, self._executor, label, self._synced.has).prune(Failures(is_enabled=False))
+        return stored
+
+    async def _sync_all(self, name: str, label: str, children: Sequence[_Child], may_prune: bool) -> list[Body]:
         pruner = Pruner(self._parent, self._executor, label, self._synced.has)
-        # A finalizer that syncs a backup Job must not delete the server that the reconcile handler created.
-        may_prune = self._parent.is_reconciling or group is not None or not bodies
         if not may_prune:
             await self._reject_pruning(pruner, children)
         failures = Failures(is_enabled=self._parent.crosses_namespaces)
@@ -145,10 +118,58 @@ class ChildSync:
         if may_prune:
             await pruner.prune(failures)
         failures.check()
-        return [_pack(part, stored) for part in layout]
+        return stored
 
-    async def _prepare(self, listed: _Listed, label: str, adopt: bool | None) -> _Child:
-        parent = self._parent
+    def _find_unchanged(self, listed: Listed, label: str, adopt: bool | None) -> Unchanged | None:
+        """Return the apply of a manifest if its child's shape shows that it would change nothing."""
+        manifest = listed.manifest
+        # Whether the server ignores a status depends on its current subresources.
+        if listed.is_create_only or "status" in manifest or (resource := self._known_resource(manifest)) is None:
+            return None
+
+        def add_marks(empty: Raw, cached: Raw) -> tuple[Raw, Claim] | None:
+            child = self._mark(listed._replace(manifest=empty), resource, label, adopt, [cached])
+            return (child.manifest, child.claim) if child.known_marks is None else None
+
+        unchanged = self._shapes.find_unchanged(resource, manifest, (label, adopt, listed.is_retained), add_marks)
+        if unchanged is not None and unchanged.caches[0].has_selector:
+            self._check_watched(unchanged)  # the child may match only through another client's label
+        return unchanged
+
+    def _known_resource(self, manifest: Raw) -> Resource | None:
+        """Return the resource of an unchecked manifest, and complete that. Leave any error to `_prepare_all`."""
+        try:
+            resource = self._state.resources[manifest["apiVersion"], manifest["kind"]]
+            meta = manifest["metadata"]
+            if not isinstance(meta["name"], str):
+                return None
+            self._executor.targets.place(resource, meta)
+        except (LookupError, TypeError, ValueError, ApiError):
+            return None
+        for part in PARTS:
+            if meta.get(part) == {}:  # the marks would fill it
+                del meta[part]
+        return resource
+
+    async def _prepare_all(self, found: Sequence[Unchanged | None], label: str, adopt: bool | None) -> list[_Child]:
+        """Return all children, given those that are unchanged."""
+        for index, listed in enumerate(self._manifests):
+            if found[index] is None and not listed.is_checked:
+                self._manifests[index] = listed._replace(manifest=manifest_of(listed.manifest, "sync"), is_checked=True)
+        children = []
+        for listed, unchanged in zip(self._manifests, found, strict=True):
+            self._earlier_crds.add(listed.manifest)
+            child = self._as_child(listed, unchanged) if unchanged else await self._prepare(listed, label, adopt)
+            children.append(child)
+        return children
+
+    def _as_child(self, listed: Listed, unchanged: Unchanged) -> _Child:
+        """Return an unchanged child with all that its apply needs, in case it changes while others are written."""
+        manifest = {**listed.manifest, "metadata": unchanged.manifest["metadata"]}
+        claim = Claim(self._parent.raw, self._reference, unchanged.intent, self._state.author, self._parent.manager)
+        return _Child(unchanged.resource, manifest, claim, unchanged=unchanged)
+
+    async def _prepare(self, listed: Listed, label: str, adopt: bool | None) -> _Child:
         manifest = listed.manifest
         meta = manifest["metadata"]
         for part in ("labels", "annotations"):
@@ -156,7 +177,18 @@ class ChildSync:
                 raise TypeError(f"cluster.sync(): metadata.{part} must be a dict, not a {type(values).__name__}")
         resource = await self._resource_of(manifest)
         namespace = self._executor.targets.place(resource, meta)
-        manifest = CopiedMarks([parent.raw], manifest, is_child=True).removed_from(manifest)
+        cached_bodies = self._executor.writer.cached(resource, meta["name"], namespace)
+        child = self._mark(listed, resource, label, adopt, cached_bodies)
+        self._check_watched(child, listed.is_create_only)
+        return child
+
+    def _mark(
+        self, listed: Listed, resource: Resource, label: str, adopt: bool | None, cached_bodies: Sequence[Raw]
+    ) -> _Child:
+        """Add the owner and the marks to a manifest that has its namespace."""
+        parent = self._parent
+        meta = listed.manifest["metadata"]
+        manifest = CopiedMarks([parent.raw], listed.manifest, is_child=True).removed_from(listed.manifest)
         # All children of a cluster-scoped object are outside its namespace.
         is_strict = adopt is None and parent.crosses_namespaces and not parent.resource.namespaced
         intent = Intent(
@@ -171,14 +203,9 @@ class ChildSync:
         if not intent.is_cross_namespace:
             add_owner(manifest, parent.raw, self._reference)
         claim = Claim(parent.raw, self._reference, intent, self._state.author, parent.manager)
-        key = (resource.kind_key, namespace, meta["name"])
-        cached_bodies = self._executor.writer.cached(resource, meta["name"], namespace)
-        child = _Child(
-            resource, claim.marked(manifest, intent.usual_action, next(iter(cached_bodies), None)), key, claim
-        )
-        if key == self._parent_key:
-            raise ValueError(f"cluster.sync(): {child} is the handled object, which can't own itself")
-        self._check_watched(child)
+        child = _Child(resource, claim.marked(manifest, intent.usual_action, next(iter(cached_bodies), None)), claim)
+        if _key_of(resource, manifest) == _key_of(parent.resource, parent.raw):
+            raise ValueError(f"cluster.sync(): {_describe(child)} is the handled object, which can't own itself")
         for cached in cached_bodies:
             if not has_same_marks(child.manifest, cached):
                 self._follow_marks(child, cached)
@@ -196,40 +223,42 @@ class ChildSync:
 
     async def _resource_of(self, manifest: Raw) -> Resource:
         """Return the resource of a child. One that an earlier child defines need not be served yet."""
-        self._earlier_crds.add(manifest)
         if (defined := self._earlier_crds.of(manifest)) is not None:
             return defined
         try:
-            return await self._executor.targets.resolve_kind(manifest)
+            resource = await self._executor.targets.resolve_kind(manifest)
         except ApiError as error:
             listed = Definitions()
             for entry in self._manifests:
                 listed.add(entry.manifest)
             if error.status not in (400, 404) or listed.of(manifest) is None:
                 raise
+        else:
+            self._state.resources[resource.api_version, resource.kind] = resource
+            return resource
         raise ValueError(f"cluster.sync(): {manifest['kind']} {reference(manifest)} precedes its CRD; list that first")
 
-    def _check_watched(self, child: _Child) -> None:
+    def _check_watched(self, child: _Child | Unchanged, is_create_only: bool = False) -> None:
         """Raise `ValueError` unless a watch in `owns=` covers a child. Without one, it could never be pruned."""
         resource, unmatched = child.resource, None
         for one in self._parent.owned:
             if one.resource.matches_kind(resource):
                 # An existing create-only child keeps its own labels, so those of the manifest prove nothing.
-                if child.claim.intent.is_create_only or one.watch.selects_labels(child.manifest):
+                if is_create_only or one.watch.selects_labels(child.manifest):
                     return
                 unmatched = unmatched or one.watch
         if unmatched is None:
             raise ValueError(
-                f"cluster.sync(): can't write {child}, because its kind is not in owns=; add {resource.kind_name!r} to "
-                "owns= in @opkit.reconcile"
+                f"cluster.sync(): can't write {_describe(child)}, because its kind is not in owns=; add "
+                f"{resource.kind_name!r} to owns= in @opkit.reconcile"
             )
         raise ValueError(
-            f"cluster.sync(): the labels of {child} don't match the selector in owns= "
+            f"cluster.sync(): the labels of {_describe(child)} don't match the selector in owns= "
             f"({unmatched.label_selector}), so it would not be watched; change its labels or the selector"
         )
 
     async def _reject_pruning(self, pruner: Pruner, children: Collection[_Child]) -> None:
-        keys = {child.key for child in children}
+        keys = {_key_of(child.resource, child.manifest) for child in children}
         for resource, raw in await pruner.unlisted():
             if _key_of(resource, raw) not in keys and pruner.would_delete(resource, raw):
                 raise ValueError(
@@ -259,11 +288,11 @@ class ChildSync:
         # Each controller would overwrite the label, and so trigger the other, forever.
         if marks.group not in (None, child.claim.intent.group) and (rivals := self._parent.rivals(marks)):
             raise ValueError(
-                f"cluster.sync(): {child} is also synced by the controller {min(rivals)}; list it in only one. To move "
-                f"it, remove its label {GROUP_LABEL} while the operator is stopped"
+                f"cluster.sync(): {_describe(child)} is also synced by the controller {min(rivals)}; list it in only "
+                f"one. To move it, remove its label {GROUP_LABEL} while the operator is stopped"
             )
 
-    def _reserve(self, group: str, children: Iterable[_Child]) -> None:
+    def _reserve(self, group: str, children: Iterable[_Child | Unchanged]) -> None:
         """Record a group and its children, or raise `ValueError` for a repetition, also by a concurrent call."""
         if group in self._synced.groups:
             raise ValueError(
@@ -272,9 +301,12 @@ class ChildSync:
             )
         keys: set[_Key] = set()
         for child in children:
-            if child.key in keys or child.key in self._synced.children:
-                raise ValueError(f"cluster.sync(): {child} is listed twice in this run; remove or rename one")
-            keys.add(child.key)
+            key = _key_of(child.resource, child.manifest)
+            if key in keys or key in self._synced.children:
+                raise ValueError(
+                    f"cluster.sync(): {_describe(child)} is listed twice in this run; remove or rename one"
+                )
+            keys.add(key)
         self._synced.groups.add(group)
         self._synced.children |= keys
 
@@ -307,7 +339,15 @@ class ChildSync:
         with CrossNamespaceChildren(self._parent, self._executor).track_write():
             return await self._write(child)
 
+    def _skip(self, unchanged: Unchanged) -> Body:
+        stored = unchanged.skip(self._executor)
+        if self._state.has_default_name:
+            self._state.note_synced(self._parent.raw, stored)
+        return stored
+
     async def _write(self, child: _Child) -> Body:
+        if child.unchanged is not None and child.unchanged.is_current(self._executor):
+            return self._skip(child.unchanged)
         if self._earlier_crds.of(child.manifest) is not None:
             child.resource = await self._executor.targets.resolve_kind(child.manifest)
         if child.claim.intent.is_create_only:
@@ -320,6 +360,8 @@ class ChildSync:
         return stored
 
     async def _create_once(self, child: _Child) -> Body:
+        if (cached := self._executor.find_created(child.resource, child.manifest, child.claim)) is not None:
+            return Body.of(cached)
         # Read first: a create is a write for admission and quotas, even if the object exists.
         live = await self._executor.get(child.resource, child.manifest)
         if live is None:
@@ -328,8 +370,14 @@ class ChildSync:
             except AlreadyExists:
                 if (live := await self._executor.get(child.resource, child.manifest)) is None:
                     raise
+        if child.claim.has_final_marks(child.manifest, live, self._state.author.operator):
+            return Body.of(live)
         self._check_not_taken(child, live)
         return Body.of(await self._executor.mark(child.resource, live, child.claim))
+
+
+def _describe(child: _Child | Unchanged) -> str:
+    return f"{child.resource.kind} {reference(child.manifest)}"
 
 
 def _key_of(resource: Resource, raw: Raw) -> _Key:

@@ -13,7 +13,7 @@ from opkit._core.api.children import CreateOnly, Retained
 from opkit._core.api.protocol import PatchType, Propagation
 from opkit._core.api.selector import AnyLabelSelector
 from opkit._crd.objects import ResourceClass
-from opkit._runtime.children.sync import as_list
+from opkit._runtime.children.listed import as_list
 from opkit._runtime.handlers.cluster import LOG_LIMIT, AnyBody, AnyResource, Cluster, Manifest, ResourceName, Typed
 from opkit._runtime.handlers.invoker import in_loop_thread, wait_for
 

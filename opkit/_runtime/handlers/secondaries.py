@@ -86,6 +86,8 @@ class ObjectReader(Protocol):
 
     def namespaces_of(self, primary: Raw, name: str) -> Collection[str | None]: ...
 
+    def count(self, uid: str) -> int | None: ...
+
     def is_invalid_referrer(self, primary: Raw) -> bool: ...
 
     def referenced(self, primary: Raw) -> Collection[tuple[str | None, str]]: ...
@@ -315,6 +317,14 @@ class Secondaries:
                 self._retry(uid, is_timed=False)
         return list(found.values())
 
+    def count_children(self, primary: Raw) -> int | None:
+        """Return a reconciled object's number of children in all watches, or `None` if the caches may lack some."""
+        uid = identity(primary)
+        counts = [reader.count(uid) for reader in self._readers if reader.is_owned]
+        if None in counts or self._omissions or any(self._unserved.values()):
+            return None
+        return sum(filter(None, counts))
+
     def referenced(self, primary: Raw, resource: Resource) -> set[tuple[str | None, str]] | None:
         """Return the names of a kind that a primary object refers to. If they are unknown, retry, and return `None`."""
         readers = [reader for reader in self._readers if reader.resource.kind_key == resource.kind_key]
@@ -465,7 +475,8 @@ def _may_add_child(write: Write) -> bool:
 
 def _selected(available: list[ObjectReader], selector: ResourceSelector, resource: Any) -> list[ObjectReader]:
     """Return the readers of a resource; for an `opkit.watch`, only those with its options."""
-    readers = [reader for reader in available if selector.select([reader.resource])]
+    of_kind = [reader for reader in available if selector.matches_kind(reader.resource)]
+    readers = [reader for reader in of_kind if selector.select([reader.resource])]
     if not isinstance(resource, Watch):
         return readers
     wanted = options.watch(resource)

@@ -186,6 +186,7 @@ class HandlerTools:
             owned=self._secondaries.owned(handler),
             other_managers=functools.partial(self._other_managers, raw),
             find=functools.partial(self._secondaries.children, handler, raw),
+            count_children=functools.partial(self._secondaries.count_children, raw),
             requeue=requeue,
             referenced=functools.partial(self._secondaries.referenced, raw),
             namespaces=self._selection.namespaces,

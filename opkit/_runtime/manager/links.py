@@ -167,7 +167,10 @@ class Linker:
             reader.source = link.relation.mapper if isinstance(link.relation, Secondary) else link.relation.function
         secondaries.attach(reader)
         if self._can_skip_applies(link):
-            cache = OwnedCache(watch.store, watch.progress, dependents.related, runtime.cluster)
+            has_selector = link.options.label_selector is not None
+            cache = OwnedCache(
+                watch.store, watch.progress, dependents.related, runtime.cluster, has_selector=has_selector
+            )
             secondaries.owned_caches.setdefault(reader.resource.kind_key, []).append(cache)
         if secondaries.is_used:
             watch.progress.listeners.append(reader)

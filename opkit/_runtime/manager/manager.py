@@ -295,7 +295,7 @@ class Manager:
         webhooks: WebhookHost | None = None,
         installation: str | None = None,
         is_only_operator: bool = False,
-        must_send_apply: Callable[[Resource], bool] = lambda resource: False,
+        must_send: Callable[[str, Resource], bool] = lambda verb, resource: False,
         must_send_list: Callable[[Resource], bool] = lambda resource: False,
     ) -> None:
         """
@@ -327,7 +327,7 @@ class Manager:
         self._webhooks = webhooks
         self._installation = installation
         self._is_only_operator = is_only_operator
-        self._must_send_apply = must_send_apply
+        self._must_send = must_send
         self._must_send_list = must_send_list
         self._election: Election | None = None
         self._queue_task: asyncio.Task[None] | None = None
@@ -577,7 +577,7 @@ class Manager:
             now=self.clock.now,
             has_default_name=has_default_name,
             is_only_operator=self._is_only_operator,
-            must_send_apply=self._must_send_apply,
+            must_send=self._must_send,
         )
         writer = Writer(cluster, self._observer, leader_state, self._counters.writes)
         self.runtime = runtime = Runtime(

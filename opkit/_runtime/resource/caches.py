@@ -85,6 +85,8 @@ class Caches:
         """
         for informer in self.informers.values():
             informer.track(found, since)
+            for raw in found if informer.store.keeps_applied_fields else ():
+                informer.store.note_read(raw)
         for raw in found if self._kind.primary_stores else ():
             self._kind.note_seen(raw)
 

@@ -248,6 +248,11 @@ class SecondaryReader:
         # A namespace that can't be listed must not keep the children in the others from being pruned.
         return self._read_known(primary, [] if self._dependents.crosses_namespaces else None)
 
+    def count(self, uid: str) -> int | None:
+        """Return the number of an owner's children, or `None` unless the cache has all that `children` would return."""
+        is_complete = self.is_cached and not self._progress.unsynced and self._overlay.is_empty()
+        return self._dependents.count(uid) if is_complete else None
+
     def _belonging(self, raw: Raw, primary: Raw) -> Iterable[Raw]:
         namespace, name = name_of(raw)
         keys = self._dependents.keys_of(primary, Lookup(name, namespace))

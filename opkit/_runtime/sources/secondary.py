@@ -361,6 +361,10 @@ class Dependents:
             uids = [uid for namespace in namespaces if (uid := names.get((namespace, lookup.name), "")) in uids]
         return list(filter(None, map(self._store.get, uids)))
 
+    def count(self, uid: str) -> int:
+        """Return the number of an owner's cached children."""
+        return len(self._uids.get(uid, ()))
+
     def _namespaces_with(self, lookup: Lookup) -> Set[str | None]:
         """Return the namespaces in which a lookup may find a cached object."""
         return self._store.namespaces_with(lookup.name) if lookup.namespace is None else {lookup.namespace}

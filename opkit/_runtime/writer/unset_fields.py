@@ -94,6 +94,24 @@ class _CustomKind:
     """The paths at which the server has rejected a null."""
     fetching: asyncio.Lock = dataclasses.field(default_factory=asyncio.Lock)
 
+    def omit(self, manifest: Raw) -> Raw:
+        """Return a manifest with only the nulls that may be values."""
+        from opkit._kubemodel import nulls
+
+        body: Raw = nulls.omit_by_schema(manifest, self.schema, is_free_form=True)
+        if self.rejected:
+            body = nulls.omit_at(body, self.rejected)
+        return body
+
+
+def _go_type(resource: Resource) -> str | None:
+    """Return the name of a built-in kind's Go type, which is empty if it is unknown, or `None` for a custom kind."""
+    from opkit._kubemodel import types
+
+    if (builtin := types.kind_type(resource.api_version, resource.kind)) is not None:
+        return builtin.name
+    return None if "." in resource.group else ""  # the group of a CRD always has a dot
+
 
 class UnsetFields:
     """Remove unset fields from manifests, and keep the schemas that tell them from null values."""
@@ -104,20 +122,26 @@ class UnsetFields:
 
     async def omit(self, resource: Resource, manifest: Raw, *, refresh: bool = True) -> Raw:
         """Return a manifest without its unset fields. Without `refresh`, an expired schema will do."""
-        from opkit._kubemodel import nulls, types
+        from opkit._kubemodel import nulls
 
-        builtin = types.kind_type(resource.api_version, resource.kind)
-        kept: Raw = nulls.omit_by_type(manifest, builtin.name if builtin is not None else "")
-        # The group of a CRD always has a dot.
-        if builtin is not None or "." not in resource.group or kept == manifest:
+        go_type = _go_type(resource)
+        kept: Raw = nulls.omit_by_type(manifest, go_type or "")
+        if go_type is not None or kept == manifest:
             return kept
         kind = self._kinds.setdefault(resource, _CustomKind())
         if refresh or kind.expires is None:
             await self._fetch(resource, kind)
-        body: Raw = nulls.omit_by_schema(manifest, kind.schema, is_free_form=True)
-        if kind.rejected:
-            body = nulls.omit_at(body, kind.rejected)
-        return body
+        return kind.omit(manifest)
+
+    def omit_without_request(self, resource: Resource, manifest: Raw) -> Raw | None:
+        """Return what `omit` does without `refresh`, or `None` if that may need a request."""
+        from opkit._kubemodel import nulls
+
+        if (kind := self._kinds.get(resource)) is not None and kind.expires is not None:
+            return kind.omit(manifest)
+        go_type = _go_type(resource)
+        kept: Raw = nulls.omit_by_type(manifest, go_type or "")
+        return kept if go_type is not None or kept == manifest else None
 
     def is_expired(self, resource: Resource) -> bool:
         """Return whether the next write would request the schema of a kind again."""

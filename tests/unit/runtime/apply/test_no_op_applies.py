@@ -12,7 +12,7 @@ import opkit
 from opkit._apiserver.cluster import SimulatedCluster
 from opkit._apiserver.writes.options import Options
 from opkit._client.injected.writes import parse_write
-from opkit._runtime.apply.apply_comparison import KindModel
+from opkit._runtime.children.claims import Claim
 from opkit.testing._connection import ProcessConnection
 
 APPS = ("example.com", "v1", "apps")
@@ -309,13 +309,13 @@ def test_a_skip_does_not_count_for_another_field_manager(scene):
 
 
 @pytest.mark.rule("7.25")
-def test_only_the_comparisons_whose_inputs_have_changed_are_repeated(scene, mocker):
+def test_a_change_of_the_status_does_not_repeat_the_decision_on_the_ownership(scene, mocker):
     op = scene.start(deployment())
-    compare = mocker.spy(KindModel, "is_no_op")
+    decide = mocker.spy(Claim, "is_settled")
     for replicas in range(1, 4):
         assert scene.applies(lambda n=replicas: op.modify_status(("deployments", "c"), {"replicas": n})) == 0
         assert scene.returned.status == {"replicas": replicas}
-    assert compare.call_count == 1
+    assert decide.call_count == 1
 
 
 @pytest.mark.rule("7.25")
@@ -685,7 +685,7 @@ def test_a_deleted_child_leaves_no_data_behind(scene):
     op = scene.start(deployment())
     store = op._process.operator._internals.resource("deployments").stores
     assert scene.applies() == 0
-    assert [one.statistics().applied_fields for one in store.values()] == [2]  # its fields and its last comparison
+    assert [one.statistics().applied_fields for one in store.values()] == [1]
     op.delete(APP)
     op.drain()
     assert [one.statistics().applied_fields for one in store.values()] == [0]

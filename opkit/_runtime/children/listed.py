@@ -1,0 +1,59 @@
+"""Turn the argument of `cluster.sync` into a flat list of manifests, and its result back into that layout."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any, NamedTuple
+
+from opkit._core.api.body import Body, Raw
+from opkit._core.api.children import CreateOnly, Retained
+from opkit._crd.library_objects import is_library_object
+from opkit._crd.objects import as_json
+from opkit._runtime.children.manifests import list_of, manifest_of
+
+
+class Listed(NamedTuple):
+    """Pair a manifest with its wrappers."""
+
+    manifest: Raw
+    is_create_only: bool
+    is_retained: bool
+    is_checked: bool
+    """Whether the manifest is a result of `manifest_of`, which a dict needs only if it differs from its child."""
+
+
+def as_list(children: Iterable[Any]) -> list[Any]:
+    """Return the argument of `cluster.sync` as a list. Raises `TypeError` for a single body."""
+    # A pydantic model is iterable too.
+    if isinstance(children, (Mapping, str, bytes)) or not isinstance(children, Iterable) or is_library_object(children):
+        raise TypeError(f"cluster.sync() takes a list of bodies, not a {type(children).__name__}")
+    return list(children)
+
+
+def unpack(body: Any, manifests: list[Listed], is_create_only: bool = False, is_retained: bool = False) -> Any:
+    """Append the manifests of one argument to a list. Return the argument with their indexes in their place."""
+    if isinstance(body, CreateOnly):
+        return unpack(body.body, manifests, True, is_retained)
+    if isinstance(body, Retained):
+        return unpack(body.body, manifests, is_create_only, True)
+    if body is None:
+        return None
+    if isinstance(body, (list, tuple, bool, str)):
+        raise TypeError(
+            f"cluster.sync(): each child must be a body or None, not a {type(body).__name__}; unpack a nested list "
+            "with *, and write `body if condition else None` for an optional child"
+        )
+    if (found := list_of(body)) is not None:
+        return {**found, "items": [unpack(item, manifests, is_create_only, is_retained) for item in found["items"]]}
+    is_checked = type(body) is not dict or is_create_only
+    # Always a copy, because the handler may change its own during the call, or before a later write to the child.
+    manifest = manifest_of(body, "sync", overwrites=not is_create_only) if is_checked else as_json(body)
+    manifests.append(Listed(manifest, is_create_only, is_retained, is_checked))
+    return len(manifests) - 1
+
+
+def pack(layout: Any, stored: Sequence[Body]) -> Body | None:
+    """Replace the indexes in a result of `unpack` with the stored bodies."""
+    if isinstance(layout, dict):
+        return Body({**layout, "items": [pack(item, stored) for item in layout["items"]]})
+    return None if layout is None else stored[layout]
