@@ -10,7 +10,7 @@ from __future__ import annotations
 import dataclasses
 import logging
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 
 from opkit._core.api.body import Raw, identity, is_deleting, metadata, reference
 from opkit._core.api.children import DATA_KINDS, obsolete_label_value
@@ -48,6 +48,8 @@ _CLAIM_PERIOD = 5.0
 _FIRST_DELAY = 1.0
 _LONGEST_DELAY = 300.0
 
+_Names = Collection[tuple[str | None, str]]
+
 
 class _OwnerChanged(Exception):
     """Stop pruning, because the handler's list may be outdated, or the user keeps the children."""
@@ -61,6 +63,8 @@ class Pruner:
     executor: Executor
     label: str
     is_listed: Callable[[Resource, Raw], bool]
+    _referenced: dict[Resource, _Names | None] = dataclasses.field(default_factory=dict, init=False)
+    """The names that the owner refers to, as collected since the last request."""
 
     async def unlisted(self) -> list[tuple[Resource, Raw]]:
         """Return the known children that the run has not listed."""
@@ -105,11 +109,16 @@ class Pruner:
                 failures.add(cached, error)
         self.executor.state.postponed.pop((identity(self.parent.raw), self.label), None)
 
+    def _referenced_names(self, resource: Resource) -> _Names | None:
+        if resource not in self._referenced:
+            self._referenced[resource] = self.parent.referenced(resource)
+        return self._referenced[resource]
+
     async def _prune_cached(self, resource: Resource, cached: Raw) -> None:
         """Read and prune a child if the cache proposes that, and again if it changes between the two."""
         state = self.executor.state
         marks, context = self._evidence(resource, cached)
-        if decide_prune(marks, context) is PruneAction.IGNORE or (names := self.parent.referenced(resource)) is None:
+        if decide_prune(marks, context) is PruneAction.IGNORE or (names := self._referenced_names(resource)) is None:
             return
         is_referred_to = (metadata(cached).get("namespace"), metadata(cached)["name"]) in names
         context.is_referred_to = is_referred_to
@@ -117,6 +126,7 @@ class Pruner:
         if not action.is_write or (action is PruneAction.RELABEL and state.has_name_conflict):
             state.reports.unlisted(action, cached, marks, self.parent.raw, state.author.installation)
             return
+        self._referenced.clear()  # references that depend on other objects can change during a request
         for tries_left in reversed(range(_TRIES)):
             try:
                 await self._prune_live(resource, await self.executor.writer.get_live(resource, cached), is_referred_to)

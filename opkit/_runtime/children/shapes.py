@@ -103,9 +103,8 @@ class ShapeComparison:
             return None
         if not model.is_no_op(body, child, shape.fields, packed.compressed):
             return None
-        return Unchanged(
-            resource, _with_marks_of(child, shape, body), self.executor.manager, (cache,), child, shape.intent
-        )
+        marked = _with_marks_of(child, shape, body, self.reference)
+        return Unchanged(resource, marked, self.executor.manager, (cache,), child, shape.intent)
 
     def _as_sent(self, resource: Resource, manifest: Raw) -> Raw | None:
         """Return a manifest without `stringData` and unset fields, or `None` if that needs a request."""
@@ -200,12 +199,12 @@ def _split(own: Raw) -> tuple[Raw, Raw]:
     return {field("metadata"): added}, others
 
 
-def _with_marks_of(child: Raw, shape: Shape, manifest: Raw) -> Raw:
+def _with_marks_of(child: Raw, shape: Shape, manifest: Raw, reference: Raw) -> Raw:
     """Return a manifest as it would be sent. The shape shows that it would get the marks that the child has."""
     stored = child["metadata"]
     meta = dict(manifest["metadata"])
     if "ownerReferences" in stored:
-        meta["ownerReferences"] = stored["ownerReferences"]
+        meta["ownerReferences"] = [reference]  # not the cached list, because observers get the manifest
     for part, keys in shape.marks:
         values = meta[part] = dict(meta.get(part) or ())
         for key in keys:

@@ -101,6 +101,8 @@ class ChildSync:
         stored = list(map(self._skip, children))
         if self._state.relabeled or self._parent.count_children() != len(children):
             await Pruner(self._parent, self._executor, label, self._synced.has).prune(Failures(is_enabled=False))
+        elif self._state.postponed:  # only consecutive postponements count
+            self._state.postponed.pop((self._reference["uid"], label), None)
         return stored
 
     async def _sync_all(self, name: str, label: str, children: Sequence[_Child], may_prune: bool) -> list[Body]:
@@ -126,6 +128,10 @@ class ChildSync:
         # Whether the server ignores a status depends on its current subresources.
         if listed.is_create_only or "status" in manifest or (resource := self._known_resource(manifest)) is None:
             return None
+        if not resource.namespaced and "namespace" in manifest["metadata"]:
+            # The listed manifest keeps its namespace, because the CRD may have been recreated with another scope.
+            manifest = {**manifest, "metadata": dict(manifest["metadata"])}
+            del manifest["metadata"]["namespace"]
 
         def add_marks(empty: Raw, cached: Raw) -> tuple[Raw, Claim] | None:
             child = self._mark(listed._replace(manifest=empty), resource, label, adopt, [cached])
@@ -143,7 +149,8 @@ class ChildSync:
             meta = manifest["metadata"]
             if not isinstance(meta["name"], str):
                 return None
-            self._executor.targets.place(resource, meta)
+            if resource.namespaced:
+                self._executor.targets.place(resource, meta)
         except (LookupError, TypeError, ValueError, ApiError):
             return None
         for part in PARTS:

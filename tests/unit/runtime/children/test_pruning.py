@@ -6,6 +6,7 @@ import itertools
 import pytest
 
 import opkit
+from opkit._runtime.sources.reader import SecondaryReader
 from opkit.testing import FakeEventInjector
 from opkit.testing._connection import ProcessConnection
 from opkit.testing._gates import Gates
@@ -278,3 +279,24 @@ def test_a_claim_of_unknown_provenance_is_never_pruned(shared, caplog):
     shared.modify(("apps", "a"), {"spec": {"n": 2}})
     shared.advance(60)
     assert shared.exists("persistentvolumeclaims", "data") and caplog.text.count("but is not pruned") == 1
+
+
+def test_references_are_collected_once_for_all_children_that_stay(registry, event_injector, mocker):
+    names = [f"c{number}" for number in range(20)]
+    listed = list(names)
+    opkit.references("configmaps", of=APPS, registry=registry)(lambda: [f"other-{name}" for name in names])
+
+    @opkit.reconcile(*APPS, owns=["configmaps"], registry=registry)
+    async def reconcile(cluster):
+        await cluster.sync(map(config, listed))
+
+    op = event_injector(registry, installation="first")
+    app = op.add("apps", "a")
+    op.drain()
+    listed.clear()
+    op.restart(installation="second")
+    op.drain()
+    referenced = mocker.spy(SecondaryReader, "referenced")
+    op.trigger(app)
+    assert referenced.call_count <= 2
+    assert all(op.exists(("configmaps", name)) for name in names)

@@ -86,21 +86,31 @@ def children_of(name, chosen):
     return copy.deepcopy(children[: chosen["count"]])
 
 
-def interfere(op, rng, child):
-    """Change a child or its `managedFields` as another client."""
-    target = (child["kind"].lower() + "s", child["metadata"]["name"])
-    if not op.exists(target):
-        return
-    endpoint = op.store.endpoint_of(child)
-    if rng.random() < 0.3:
-        shared = {**child, "metadata": {"name": target[1]}}
-        manager = rng.choice(["helm", "shapes/former"])
-        op.store.apply(endpoint, target[1], "default", shared, Options(manager=manager, force=True))
-        return
-    entries = op.store.get(endpoint, target[1], "default").body()["metadata"]["managedFields"]
-    op.modify(target, {"metadata": rng.choice(EDITS)})
-    if rng.random() < 0.5:  # admission and some backup tools change a value, but not who owns it
-        op.modify(target, {"metadata": {"managedFields": entries}})
+def target_of(child):
+    return child["kind"].lower() + "s", child["metadata"]["name"]
+
+
+def share(op, child, manager, with_owner):
+    """Apply a child's fields as another manager. Only one that also sets the owner can be a former one."""
+    meta = {"name": child["metadata"]["name"]}
+    if with_owner:
+        meta["ownerReferences"] = op.get(*target_of(child)).meta.get("ownerReferences", [])
+    options = Options(manager=manager, force=True)
+    op.store.apply(op.store.endpoint_of(child), meta["name"], "default", {**child, "metadata": meta}, options)
+
+
+def edit(op, child, meta, keeps_managers):
+    """Change a child's metadata. Admission and some backup tools change a value, but not who owns it."""
+    stored = op.store.get(op.store.endpoint_of(child), child["metadata"]["name"], "default").body()
+    op.modify(target_of(child), {"metadata": meta})
+    if keeps_managers:
+        op.modify(target_of(child), {"metadata": {"managedFields": stored["metadata"]["managedFields"]}})
+
+
+INTERFERENCES = [
+    *((share, manager, with_owner) for manager in ("helm", "shapes/former") for with_owner in (False, True)),
+    *((edit, meta, keeps_managers) for meta in EDITS for keeps_managers in (False, True)),
+]
 
 
 def history(seed):
@@ -126,20 +136,30 @@ def history(seed):
             results.append(str(error))
 
     settings = opkit.Settings()
-    settings.name = "shapes"
-    with FakeEventInjector(registry, settings=settings) as op:
+    if seed % 5 < 2:  # only an operator with the default name records its installation
+        settings.name = "shapes"
+    with FakeEventInjector(registry, settings=settings, installation="ours" if seed % 4 else None) as op:
         op.add("namespaces", "other")
         apps = [op.add("apps", name) for name in NAMES]
         op.drain()
         op.trigger(apps[0])
-        for _ in range(15):
+        # First one change at a time, because any other difference would hide a missing check.
+        for interfere, *arguments in rng.sample(INTERFERENCES, len(INTERFERENCES)):
+            child = rng.choice(children_of(NAMES[0], common))
+            interfere(op, child, *arguments)
+            op.trigger(apps[0])
+            op.delete(target_of(child))
+            op.trigger(apps[0])
+        for interfere, *arguments in rng.sample(INTERFERENCES, 15):
             names = rng.sample(NAMES, rng.randint(1, 3))
             key = rng.choice(list(CHOICES))
             value = rng.choice(CHOICES[key])
             for name in names:
                 chosen[name][key] = value
             if rng.random() < 0.5:
-                interfere(op, rng, rng.choice(children_of(names[0], chosen[names[0]])))
+                child = rng.choice(children_of(names[0], chosen[names[0]]))
+                if op.exists(target_of(child)):
+                    interfere(op, child, *arguments)
             for app in apps:
                 op.trigger(app)
         return [
@@ -253,3 +273,51 @@ def test_the_memory_of_shapes_is_bounded(syncing, monkeypatch, mocker):
     model = compare.call_args.args[0]
     assert 0 < len(model.shapes) < len(names) and len(model._normal_forms) == 3
     assert len(op.writes()) == len(names)
+
+
+def test_a_skipped_write_shares_nothing_with_the_cache(syncing):
+    op = syncing(lambda name: [deployment(name)], ["a"])
+    op.skipped_writes()[-1].body["metadata"]["ownerReferences"][0]["uid"] = "edited"
+    op.trigger(("apps", "a"))
+    assert len(op.writes()) == 1
+
+
+def test_a_run_with_nothing_to_prune_ends_a_series_of_postponements(registry, event_injector):
+    @opkit.reconcile(APPS, owns=OWNS, registry=registry)
+    async def reconcile(status, cluster):
+        await asyncio.sleep(2)
+        await cluster.sync([deployment("first"), None if status.get("idle") else deployment("second")])
+
+    op = event_injector(registry)
+    app = op.add("apps", "a")
+    op.advance(10)
+    for number in range(8):
+        op.modify_status(app, {"idle": True})
+        op.modify(app, {"spec": {"number": number}})
+        op.advance(1)
+        op.modify_status(app, {"idle": False})
+        op.advance(40)
+    assert [write.verb for write in op.writes()] == ["apply", "apply"]
+
+
+def test_a_child_keeps_its_namespace_after_its_kind_has_become_namespaced(registry, event_injector):
+    @opkit.reconcile(APPS, owns=OWNS, cross_namespace=True, registry=registry)
+    async def reconcile(spec, cluster):
+        gadget = {**manifest("Gadget", "g"), "metadata": {"name": "g", "namespace": "other"}}
+        await cluster.sync([gadget] if spec["wanted"] else [])
+
+    op = event_injector(registry)
+    op.add("namespaces", "other")
+    app = op.add("apps", "a", spec={"wanted": False})
+    op.drain()
+    crd = ("customresourcedefinitions", "gadgets.example.com")
+    definition = dict(op.get(crd).spec)
+    for scope in ("Cluster", "Namespaced"):
+        op.delete(crd)
+        op.advance(100)
+        op.add(*crd, spec={**definition, "scope": scope})
+        op.advance(400)
+        for wanted in (True, False):
+            op.modify(app, {"spec": {"wanted": wanted}})
+            op.advance(30)
+    assert {write.namespace for write in op.writes() if write.name == "g"} == {None, "other"}
