@@ -14,7 +14,7 @@ import hypothesis
 import pytest
 
 from opkit._core.api.body import clone
-from opkit._runtime.cache import bodies
+from opkit._runtime.cache import bodies, store
 
 # `benchmarks` is not installed with the package. Append the path, so that the installed opkit is still the one tested.
 sys.path.append(str(Path(__file__).parents[1]))
@@ -162,7 +162,7 @@ def outside_a_pod(monkeypatch):
 @pytest.fixture
 def serialized_bodies(monkeypatch):
     """Serialize each cached body immediately, as production does only beyond its memory budget."""
-    monkeypatch.setattr(bodies, "DECODED_BUDGET", 0)
+    monkeypatch.setattr(store, "MAX_DECODED", 0)
     monkeypatch.setattr(bodies, "MIN_DECODED", 0)
 
 
@@ -185,9 +185,9 @@ def unchanged_bodies(monkeypatch):
     held = collections.deque(maxlen=10_000)
     hold = bodies.Bodies._hold
 
-    def note(self, uid, raw, size, packed):
+    def note(self, uid, raw, entry):
         held.append((raw, clone(raw)))
-        hold(self, uid, raw, size, packed)
+        hold(self, uid, raw, entry)
 
     monkeypatch.setattr(bodies.Bodies, "_hold", note)
     yield

@@ -65,7 +65,7 @@ def _stored_children(objects: int) -> dict[str, list[str]]:
 def _cached(children: list[str], keeps_applied_fields: bool) -> Store:
     store = Store()
     store.keeps_applied_fields = keeps_applied_fields
-    with mock.patch.object(bodies, "DECODED_BUDGET", 0):
+    with mock.patch("opkit._runtime.cache.store.MAX_DECODED", 0):
         for text in children:
             store.apply(None, [(EventType.ADDED, json.loads(text))])
     return store

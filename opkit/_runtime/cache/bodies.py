@@ -17,9 +17,6 @@ import msgspec
 
 from opkit._core.api.body import Raw
 
-DECODED_BUDGET = 64 * 2**20
-"""The bytes that the decoded bodies in all caches of one operator may take, according to `estimate_size`."""
-
 MIN_DECODED = 4
 """The number of bodies that each cache keeps decoded even beyond the budget, because a run reads them repeatedly."""
 
@@ -57,7 +54,8 @@ def estimate_size(raw: Raw) -> int:
 class Budget:
     """Limit the memory of the decoded bodies in several caches together."""
 
-    def __init__(self) -> None:
+    def __init__(self, limit: int) -> None:
+        self.limit = limit
         self.caches = weakref.WeakSet[Bodies]()
         self.used = 0
         """The size of the decoded bodies."""
@@ -66,11 +64,11 @@ class Budget:
 
     def has_room_for(self, cache: Bodies) -> bool:
         """Return whether a cache may grow, because the budget is not used up or it has less than an equal share."""
-        return self.used <= DECODED_BUDGET or cache.decoded_size * len(self.caches) <= DECODED_BUDGET
+        return self.used <= self.limit or cache.decoded_size * len(self.caches) <= self.limit
 
     def enforce(self) -> None:
         """Serialize bodies until the rest fit. The largest cache goes first, so that it can't crowd out the others."""
-        goal = DECODED_BUDGET * (1 - _FREED_SHARE)
+        goal = self.limit * (1 - _FREED_SHARE)
         for cache in sorted(self.caches, key=lambda cache: cache.decoded_size, reverse=True):
             cache.shrink(goal)
 
@@ -78,14 +76,14 @@ class Budget:
 class Bodies:
     """Store object bodies by UID, in insertion order, and serialize those that exceed the budget."""
 
-    def __init__(self, budget: Budget | None = None) -> None:
+    def __init__(self, budget: Budget) -> None:
         self.decoded_size = 0
         self._kept: dict[str, Raw | bytes] = {}
         self._recent = collections.OrderedDict[str, _Decoded]()
         """The bodies that were stored or decoded last, oldest first."""
         self._older: dict[str, _Decoded] = {}
         """The other decoded bodies, oldest first."""
-        self._budget = budget or Budget()
+        self._budget = budget
         with self._budget.lock:
             self._budget.caches.add(self)
 
@@ -101,14 +99,14 @@ class Bodies:
         raw, size = loaded
         with self._budget.lock:
             if self._kept.get(uid) is kept:
-                self._hold(uid, raw, size, kept)
+                self._hold(uid, raw, (size, kept))
         return raw
 
     def add(self, uid: str, raw: Raw) -> None:
         """Store the body of an object."""
         with self._budget.lock:
             self._release(uid)
-            self._hold(uid, raw, estimate_size(raw), b"")
+            self._hold(uid, raw, (estimate_size(raw), b""))
 
     def replace(self, uid: str, raw: Raw) -> Raw:
         """Store a newer body and return the previous one. Raises `KeyError`."""
@@ -136,9 +134,10 @@ class Bodies:
     def __contains__(self, uid: object) -> bool:
         return uid in self._kept
 
-    def _hold(self, uid: str, raw: Raw, size: int, packed: bytes) -> None:
+    def _hold(self, uid: str, raw: Raw, held: _Decoded) -> None:
+        size, packed = held
         self._kept[uid] = raw
-        self._recent[uid] = (size, packed)
+        self._recent[uid] = held
         self._charge(size + len(packed))
         if len(self._recent) > _RECENT:
             previous, entry = self._recent.popitem(last=False)
@@ -147,7 +146,7 @@ class Bodies:
             else:
                 # The older bodies stay. Otherwise, a pass over all objects would evict each one before reaching it.
                 self._serialize(previous, entry)
-        if self._budget.used > DECODED_BUDGET:
+        if self._budget.used > self._budget.limit:
             self._budget.enforce()
 
     def _serialize(self, uid: str, entry: _Decoded) -> None:

@@ -19,6 +19,7 @@ from opkit._core.counters import Counters
 from opkit._core.timing.clock import Clock
 from opkit._leaderelection.leader_state import LeaderState
 from opkit._runtime.cache.bodies import Budget
+from opkit._runtime.cache.store import new_budget
 from opkit._runtime.children.state import ChildrenState
 from opkit._runtime.external.state import ExternalState
 from opkit._runtime.handlers.invoker import Invoker, in_loop_thread, wait_for
@@ -64,7 +65,7 @@ class Runtime:
     kopf: KopfHost | None = None
     """The host of the operator's kopf handlers, if it has any."""
     defaults: DefaultsInEffect = dataclasses.field(default_factory=DefaultsInEffect)
-    cache_budget: Budget = dataclasses.field(default_factory=Budget)
+    cache_budget: Budget = dataclasses.field(default_factory=new_budget)
     must_send_list: Callable[[Resource], bool] = lambda resource: False
     """A function that returns whether a test expects a list to fail, so that no watch may replace it."""
     external: ExternalState = dataclasses.field(init=False)

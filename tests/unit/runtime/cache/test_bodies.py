@@ -27,16 +27,15 @@ def is_packed(kept, uid):
 def cache(monkeypatch, unchanged_bodies):
     """Return a body cache that keeps two bodies decoded."""
     monkeypatch.undo()
-    monkeypatch.setattr(bodies, "DECODED_BUDGET", 0)
     monkeypatch.setattr(bodies, "MIN_DECODED", 2)
-    return Bodies()
+    return Bodies(Budget(0))
 
 
 @pytest.mark.usefixtures("serialized_bodies")
 @given(raw=st.dictionaries(st.text(), JSON, max_size=4))
 def test_body_round_trips_unchanged(raw):
     """Includes key order, large numbers and all of Unicode."""
-    kept = Bodies()
+    kept = Bodies(Budget(0))
     kept.add("u", raw)
     assert is_packed(kept, "u")
     assert repr(kept.get("u")) == repr(raw)
@@ -70,7 +69,7 @@ def test_replaced_and_removed_bodies_are_released(cache):
 
 def test_unserializable_body_is_stored_as_is(serialized_bodies):
     odd = {"n": object()}
-    kept = Bodies()
+    kept = Bodies(Budget(0))
     kept.add("u", odd)
     assert kept.get("u") is odd
 
@@ -109,15 +108,14 @@ def count_decoded(kept):
 @pytest.fixture
 def budget(monkeypatch, cache):
     """Return a budget for 1,000 of the bodies from `filled`."""
-    monkeypatch.setattr(bodies, "DECODED_BUDGET", 1000 * estimate_size({"n": 1}))
-    return Budget()
+    return Budget(1000 * estimate_size({"n": 1}))
 
 
 def test_caches_share_a_budget_and_the_largest_gives_way(budget):
     large = filled(budget, 1000)
     assert count_decoded(large) == 1000
     small = filled(budget, 200)
-    unrelated = filled(Budget(), 1000)
+    unrelated = filled(Budget(budget.limit), 1000)
     assert 790 <= count_decoded(large) <= 800
     assert (count_decoded(small), count_decoded(unrelated)) == (200, 1000)
 
