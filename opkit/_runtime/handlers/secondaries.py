@@ -12,6 +12,8 @@ import logging
 from collections.abc import Collection, Iterable, Sequence
 from typing import Any, NamedTuple, Protocol, cast
 
+import msgspec
+
 from opkit._core.api.body import Body, Raw, identity, metadata, reference
 from opkit._core.api.marks import OWNER_LABEL
 from opkit._core.api.protocol import Topology
@@ -413,7 +415,8 @@ class Secondaries:
         if child is _ALL or (child and not narrowed):
             self._note_read(primary, readers, Query(namespace, None if child is _ALL else child), narrowed)
             self._note_omissions(primary, handler, readers if namespace is None else ())
-        return [(MetadataBody if id(raw) in partial else Body).of(raw) for raw in narrowed]
+        # `to_builtins` is the fastest deep copy of plain JSON.
+        return [(MetadataBody if id(raw) in partial else Body).taking(msgspec.to_builtins(raw)) for raw in narrowed]
 
     def _read_all(
         self, readers: list[ObjectReader], primary: Raw, namespace: str | None, name: str | None
