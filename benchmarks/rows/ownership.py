@@ -12,7 +12,6 @@ import functools
 import json
 import random
 import uuid
-from unittest import mock
 
 from benchmarks.measures import Goal, Row
 from benchmarks.options import Options
@@ -24,6 +23,7 @@ from opkit._apiserver.writes.options import Options as WriteOptions
 from opkit._core.api.body import Raw
 from opkit._core.api.protocol import EventType
 from opkit._runtime.cache import bodies
+from opkit._runtime.cache.bodies import Budget
 from opkit._runtime.cache.store import Store
 
 _KINDS = ("ConfigMap", "Service", "Deployment")
@@ -63,9 +63,8 @@ def _stored_children(objects: int) -> dict[str, list[str]]:
 
 
 def _cached(children: list[str], keeps_applied_fields: bool) -> Store:
-    store = Store()
+    store = Store(budget=Budget(0))
     store.keeps_applied_fields = keeps_applied_fields
-    with mock.patch("opkit._runtime.cache.store.MAX_DECODED", 0):
-        for text in children:
-            store.apply(None, [(EventType.ADDED, json.loads(text))])
+    for text in children:
+        store.apply(None, [(EventType.ADDED, json.loads(text))])
     return store
