@@ -199,7 +199,10 @@ class FaultPlan:
 
     def affects(self, verb: str, resource: str) -> bool:
         """Return whether a fault is scheduled for such a request, or a watch of the resource is paused or muted."""
-        is_scheduled = any(rule.matches(verb, resource, None) for rule in self._rules)
+        if verb == "get":  # a delay of reads stands for latency, which a cache avoids
+            is_scheduled = self.will_fail(verb, resource)
+        else:
+            is_scheduled = any(rule.matches(verb, resource, None) for rule in self._rules)
         return is_scheduled or any(stream.is_held or stream.is_silent for stream in self.streams(resource))
 
     def will_fail(self, verb: str, resource: str) -> bool:

@@ -54,6 +54,7 @@ def lag(scene, monkeypatch):
 
 
 def test_unchanged_children_are_not_read_even_after_a_restart(scene):
+    scene.op.fail("get", "secrets").delay(1, n=100)
     scene.op.trigger(APP)
     scene.op.trigger(APP)
     scene.op.restart()
@@ -67,7 +68,7 @@ def test_a_metadata_only_watch_does_not_replace_the_read(registry, event_injecto
     assert scene.passwords == ["0", "0"] and scene.reads == 10
 
 
-def test_an_injected_fault_still_reaches_the_read(scene):
+def test_an_injected_error_still_reaches_the_read(scene):
     scene.op.fail("get", "secrets").once(403)
     scene.op.trigger(APP)
     assert isinstance(scene.op.calls()[-1].error, opkit.Forbidden)
