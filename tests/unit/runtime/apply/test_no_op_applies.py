@@ -586,7 +586,9 @@ def test_an_apply_is_sent_if_the_run_knows_that_the_cache_is_behind(scene, lag, 
     op = scene.start(deployment({"replicas": 2}))
     op.watch("deployments").hold()
     scene.before = lambda cluster: change(scene, cluster)
-    assert scene.applies() == 1
+    # A run follows the creation of a missing child, and must not get the deleted one from the cache.
+    assert scene.applies() == (2 if change is find_it_missing else 1)
+    assert scene.returned.uid == op.get("deployments", "c").uid
     assert op.get("deployments", "c").spec["replicas"] == 2
     op.watch("deployments").release()
     op.drain()
