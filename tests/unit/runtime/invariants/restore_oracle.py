@@ -50,6 +50,13 @@ def edited_fields(old, new):
     return set() if any(name.startswith("opkit/") for name, _ in changed) else changed
 
 
+def unmanaged_fields(body):
+    """Return the names and values of the fields that restored `managedFields` lack, and that no apply removes."""
+    trees = [entry["fieldsV1"] for entry in body["metadata"].get("managedFields", ())]
+    managed = {step for tree in trees for step in tree.get("f:metadata", {}).get("f:annotations", ())}
+    return {(name, value) for name, value in annotations(body).items() if trees and f"f:{name}" not in managed}
+
+
 def is_kept(child):
     return CHILDREN[name_of(child)].is_retained or RELEASED in annotations(child)
 
@@ -85,7 +92,7 @@ class RestoreOracle(ClientOracle):
         super().__init__(world)
         self._last_write = 0
         self._confirmed = {}  # the owner's UID and the installation when a child was last settled, by its UID
-        self._edited = {}  # by child: the fields that a restore has set as a user's edit would, and so owns
+        self._edited = {}  # by child: the fields that a restore has set as a user's edit would, or left unmanaged
         self.buckets = {}  # the creator's namespace and the token, by ID
         self._numbers = itertools.count()
 
@@ -125,7 +132,7 @@ class RestoreOracle(ClientOracle):
                 # Until the handler lists it again, a restored child may as well be a copy.
                 self._confirmed.pop(uid_of(body), None)
                 if old and new:
-                    self._edited.setdefault(key, set()).update(edited_fields(old, new))
+                    self._edited.setdefault(key, set()).update(edited_fields(old, new), unmanaged_fields(new))
             elif writer != "user" and old and is_going(new):
                 self._on_deletion(writer, key, old)
             elif writer == "operator" and old:
