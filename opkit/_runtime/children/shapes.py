@@ -65,7 +65,7 @@ class Unchanged(ComparedApply):
         """Return whether the comparison still holds after the handler call has waited."""
         meta = self.child["metadata"]
         found = executor.trusted_child("apply", self.resource, meta["name"], meta.get("namespace"))
-        return found is not None and found[1] is self.child
+        return found is not None and found[1] == self.child  # the cache may have deserialized it again
 
     def skip(self, executor: Executor) -> Body:
         """Record that the apply is not sent, and return a copy of the child."""
