@@ -54,7 +54,7 @@ def test_a_read_by_name_costs_the_same_among_many(start, registry, relation):
         op.modify(app, {"spec": {"names": [f"c{number}" for number in range(numbers.stop)]}})
         op.advance(5)
     assert costs[3][0] == costs[30][0] == ["c1", "c2", None, None]
-    assert costs[30][1] <= 1.1 * costs[3][1]
+    assert costs[30][1] <= 1.25 * costs[3][1]  # a result may have to be deserialized
 
 
 @pytest.mark.parametrize("by_handler", [False, True])
