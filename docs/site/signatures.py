@@ -23,8 +23,8 @@ def _class(node: ast.ClassDef) -> str:
         if isinstance(member, ast.FunctionDef) and member.name == "__init__":
             return _signature(node.name, _parameters(member.args), "")
     fields = [ast.unparse(member) for member in node.body if isinstance(member, ast.AnnAssign)]
-    if fields:
-        return _signature(node.name, [field for field in fields if not field.startswith("_")], "")
+    if public := [field for field in fields if not field.startswith("_")]:
+        return _signature(node.name, public, "")
     return f"class {node.name}({', '.join(map(ast.unparse, node.bases))})".removesuffix("()")
 
 
