@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from opkit._core.api.body import metadata
 from opkit._core.api.owner_references import deleting_owner, is_deleted_by_finalizer
-from opkit._core.api.protocol import ClusterApi
+from opkit._core.api.protocol import ClusterApi, is_optional_request
 from opkit._core.api.resource import TrackedResource
 from opkit._core.api.watch import WatchOptions
 from opkit._runtime.cache.store import Store, first_body
@@ -20,7 +20,7 @@ from opkit._runtime.children.cross_namespace import has_orphaned_anchor
 from opkit._runtime.sources.cycles import Cycles
 from opkit._runtime.sources.protection import Protector
 from opkit._runtime.sources.usage_graph import Node, in_use_finalizers, waiting_lineage
-from opkit._runtime.writer.writer import ObjectGone, Writer
+from opkit._runtime.writer.writer import Writer
 from opkit.errors import ApiError
 
 # A worker does not see deletions, so the oldest holders are forgotten instead.
@@ -78,10 +78,13 @@ class ObjectUsage:
 
     async def _is_unchanged(self, user: Node) -> bool:
         """Return whether a listed referrer is unchanged on the API server."""
+        token = is_optional_request.set(True)  # a list decides instead, so RBAC need not allow this
         try:
             live = await self._writer.get_live(user.resource, user.raw)
-        except (ApiError, ObjectGone):
+        except ApiError:
             return False
+        finally:
+            is_optional_request.reset(token)
         return metadata(live).get("resourceVersion") == metadata(user.raw).get("resourceVersion")
 
     async def _find_outside_use(self, target: Node, users: Sequence[Node]) -> Use | None:
