@@ -31,8 +31,10 @@ from opkit._crd.objects import Object, as_json, read_object
 from opkit._registry.plan.plan import Plan
 from opkit.errors import ApiError, NotFound
 from opkit.testing import _statuses
+from opkit.testing._cluster_state import EVENT_KINDS
 from opkit.testing._convergence import recorded
 from opkit.testing._guesses import PlaceholderCrds
+from opkit.testing._hooks import Hooks
 from opkit.testing._manifests import Manifests, read_manifests
 from opkit.testing._recorder import Recorder
 from opkit.testing._references import Handle, NameResolver, Reference, ResourceName, Target, endpoint_of
@@ -53,6 +55,8 @@ class ClusterEdits:
 
     def __init__(self, store: ClusterStore, plan: Plan, recorder: Recorder) -> None:
         self.store = store
+        self._plan = plan
+        self._hooks = Hooks()
         self._faults = FaultPlan()
         self._recorder = recorder
         self._guesses = PlaceholderCrds(store, plan)
@@ -307,7 +311,10 @@ class ClusterEdits:
     def _get(self, target: Target) -> Body:
         endpoint = endpoint_of(self.store, target.resource)
         record = self.store.get(endpoint, target.name, target.namespace)
-        return Body.of(self._request(lambda: endpoint.decode(record)))
+        return self._shown(Body.of(self._request(lambda: endpoint.decode(record))))
+
+    def _shown(self, body: Body) -> Body:
+        return self._hooks.on_read(f"body {body.get('kind')} {body.namespace}/{body.name}", body)
 
     @overload
     def list(self, resource: type[Model], namespace: str | None = None) -> Sequence[Model]: ...
@@ -321,9 +328,13 @@ class ClusterEdits:
 
     def _list(self, resource: Resource, namespace: str | None) -> Sequence[Body]:
         endpoint = endpoint_of(self.store, resource)
-        return self._request(
-            lambda: [Body.of(endpoint.decode(one)) for one in self.store.list(endpoint, Selection(namespace)).records]
+        selection = Selection(namespace)
+        bodies = self._request(
+            lambda: [Body.of(endpoint.decode(record)) for record in self.store.list(endpoint, selection).records]
         )
+        if resource.kind_key in EVENT_KINDS:
+            return self._hooks.on_read("events", bodies)
+        return [self._shown(body) for body in bodies]
 
     def exists(self, resource: ResourceName | Reference, name: str | None = None, namespace: str = "default") -> bool:
         """Return whether an object exists. If it is given as the handle that `add` returned, its UID must match too."""

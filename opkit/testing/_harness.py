@@ -6,6 +6,7 @@ import abc
 import asyncio
 import contextlib
 import datetime
+import functools
 import random
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from types import TracebackType
@@ -20,6 +21,7 @@ from opkit.testing._convergence import History
 from opkit.testing._crds import define
 from opkit.testing._failures import verify
 from opkit.testing._guesses import named_resources
+from opkit.testing._hooks import MethodCall
 from opkit.testing._observations import Records
 from opkit.testing._process import Process
 from opkit.testing._recorder import Recorder
@@ -33,6 +35,9 @@ T = TypeVar("T")
 
 STARTUP_TIMEOUT = 600.0
 """The virtual seconds for which a test's request waits for the startup handlers, if it needs a webhook."""
+
+# The recorded methods that let the operator run. The others change the cluster.
+_STEPS = frozenset({"drain", "advance", "settle", "trigger", "restart", "lose_leadership", "gain_leadership"})
 
 
 class Harness(Records, abc.ABC):
@@ -109,7 +114,12 @@ class Harness(Records, abc.ABC):
 
     def _perform(self, method: str, call: Callable[[], T], args: tuple[Any, ...], options: Mapping[str, Any]) -> T:
         """Make a call of a method that changes the cluster or runs the operator."""
-        return self.history.call(method, call, args, options, self.store)
+        run = functools.partial(self.history.call, method, call, args, options, self.store)
+        if method == "_act_as":  # it only selects the user of later changes
+            return run()
+        hook = self._hooks.on_step if method in _STEPS else self._hooks.on_change
+        result: T = hook(MethodCall(method, run, args, options))
+        return result
 
     @abc.abstractmethod
     def _deliver(self, call: Call, reply: Callable[[Outcome], None]) -> None:
@@ -202,6 +212,7 @@ class Harness(Records, abc.ABC):
             return
         self._closed = True
         try:
+            self._hooks.on_close()
             leftovers = self._stop()
         finally:
             self._release()

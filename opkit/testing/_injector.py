@@ -1,4 +1,13 @@
-"""Run unmodified handlers in the real operator code, against a simulated API server, in virtual time."""
+"""
+Run unmodified handlers in the real operator code, against a simulated API server, in virtual time.
+
+`FakeEventInjector` runs one operator, and holds only its process, event loop and paused handlers. It inherits what
+`ReplicaGroup` needs too:
+
+    ClusterEdits    the test's reads and writes     store, _plan, _names, _guesses, _faults, _recorder, _hooks
+    Records         queries of the recorder         no state
+    Harness         setup, errors and teardown      the constructor's options, _code, history
+"""
 
 from __future__ import annotations
 
@@ -12,29 +21,31 @@ from typing import Any, Literal
 from opkit._aliases.members import legacy_members
 from opkit._apiserver.faults import WatchFailure
 from opkit._apiserver.storage.watchers import BOOKMARK_INTERVAL
-from opkit._apiserver.store import ClusterStore
 from opkit._apiserver.webhooks.exchange import Call, Exchange, Outcome
 from opkit._core.api.body import Raw, metadata
 from opkit._core.config.settings import Settings
 from opkit._core.reconcile.triggers import Trigger
-from opkit.testing._cluster_edits import as_received, describe
-from opkit.testing._cluster_state import EVENT_KINDS
+from opkit._endpoints.metrics.samples import read
+from opkit._endpoints.metrics.values import value_of
+from opkit.testing import _checks
+from opkit.testing._cluster_edits import as_received
 from opkit.testing._connection import ProcessConnection
-from opkit.testing._convergence import check, play, recorded, state, vary_random_values
+from opkit.testing._convergence import recorded
 from opkit.testing._failures import REQUEUE_HINT, NotSettled
 from opkit.testing._gates import Gate, Gates
 from opkit.testing._harness import STARTUP_TIMEOUT, Harness
+from opkit.testing._hooks import MethodCall
+from opkit.testing._interception import InterceptedConnection
 from opkit.testing._manifests import Manifests
-from opkit.testing._observations import Observations
+from opkit.testing._observations import Scheduled, describe_work, scheduled_in
 from opkit.testing._process import PERIODIC, RESYNCS, Process, copy_of
-from opkit.testing._recorder import KOPF
 from opkit.testing._references import Reference, ResourceName, UnknownResource
 from opkit.testing._sources import HandlerModules, Handlers, Paths
 from opkit.testing._virtual_time import VirtualLoop
 
 
 @legacy_members
-class FakeEventInjector(Harness, Observations):
+class FakeEventInjector(Harness):
     """
     Run one operator against a simulated API server in virtual time, without sockets or sleeping.
 
@@ -77,6 +88,7 @@ class FakeEventInjector(Harness, Observations):
         production_pruning: bool = False,
         installation: str | None = None,
     ) -> None:
+        self._process: Process | None = None
         self._gates = Gates()
         self._current_installation = installation
         loop: VirtualLoop | None = None  # the clock is read during setup, before the loop exists
@@ -151,7 +163,7 @@ class FakeEventInjector(Harness, Observations):
             self._loop.run_until(timer)
 
     def _connect(self, **options: Any) -> ProcessConnection:
-        return ProcessConnection(self.store, self._guesses, **options)
+        return InterceptedConnection(self.store, self._guesses, on_request=self._hooks.on_request, **options)
 
     def _new_process(self) -> Process:
         # kopf reconnects a watch that is silent for 70 s, and lists again if its version has expired by then.
@@ -176,8 +188,7 @@ class FakeEventInjector(Harness, Observations):
     def _start_again(self) -> None:
         self._recorder.note("restart", "a new process starts")
         if not self._closed:
-            self._code.restart(store=self.store)
-            self._process = self._new_process()
+            self._start_process(kept=self._hooks.on_restart())
 
     @recorded
     def restart(self, kill: bool = False, *, installation: str | None = None) -> None:
@@ -203,8 +214,8 @@ class FakeEventInjector(Harness, Observations):
             process.kill()
             self._start_process()
 
-    def _start_process(self) -> None:
-        self._code.restart(store=self.store)
+    def _start_process(self, kept: Collection[str] = ()) -> None:
+        self._code.restart(kept, self.store)
         self._process = self._new_process()
 
     @recorded
@@ -216,6 +227,16 @@ class FakeEventInjector(Harness, Observations):
         """
         with self._running():
             self._loop.run_now()
+
+    def checkpoint(self) -> None:
+        """
+        Declare that the operator must see the cluster's current state, and `drain()`.
+
+        The fault search then keeps the operator from missing this state. Call it before a change after which no
+        operator could catch up, such as a pause or a spec that it rejects.
+        """
+        self.drain()
+        self._hooks.on_ordering("checkpoint")
 
     @recorded
     def advance(self, seconds: float | datetime.timedelta) -> None:
@@ -237,7 +258,7 @@ class FakeEventInjector(Harness, Observations):
         with self._running():
             is_idle = self._wait_until_idle(within, RESYNCS)
             if not is_idle and not (allow_requeues and self._wait_until_idle(within, PERIODIC)):
-                raise NotSettled(self._outstanding_work(within, self._loop.next_timer()))
+                raise NotSettled(self._outstanding_work(within))
             self._current.flush_event_counts()
 
     @property
@@ -272,41 +293,47 @@ class FakeEventInjector(Harness, Observations):
         silent = any(stream.is_silent for stream in open_streams)
         return statistics.synced and own_streams >= len(statistics.watches) and not silent
 
-    def _outstanding_work(self, within: float, timer: float | None) -> str:
-        running = [call for call in self._recorder.calls if call.outcome is None and call.controller != KOPF]
-        lines = [
-            f"handler {call.handler} for {call.namespace}/{call.name} has been running since virtual time {call.at:g} s"
-            for call in running
-        ]
-        for one in self.scheduled() if self._plan.resources else ():
-            if one.trigger != RESYNCS:
-                triggers = ", ".join(sorted(one.trigger))
-                lines.append(
-                    f"controller {one.controller} will reconcile {self._name_of(one.uid)} in {one.due_in:g} s "
-                    f"({triggers})"
-                )
-        lines += self._process.kopf_work(self._recorder.calls) if self._process is not None else ()
-        if timer is None and running:
-            lines.append(
-                "the running handlers are blocked forever, because no timer is left that could wake "
-                "them; waiting tasks: " + "; ".join(self._loop.waiting_tasks())
-            )
+    def _outstanding_work(self, within: float) -> str:
+        lines = describe_work(self._current, self._recorder.calls, self._now())
         if lines and not self._is_busy(PERIODIC):
             lines.append(REQUEUE_HINT)
         return f"the operator did not become idle within {within:g} s of virtual time:\n  " + "\n  ".join(
             lines or ["a watch is disconnected, silent or not synced"]
         )
 
-    def _name_of(self, uid: str) -> str:
-        process = self._process
-        for served in process.operator._watches or () if process is not None else ():
-            if (name := served.name_of(uid)) != uid:
-                return name
-        return uid
+    def scheduled(self, ref: Reference | None = None) -> Sequence[Scheduled]:
+        """Return the queued reconciles, earliest first, optionally only those of one object."""
+        self._require_reconciles("scheduled", ref)
+        uid = self._uid(ref)
+        queued = scheduled_in(self._process, self._now())
+        return self._hooks.on_read("scheduled", [reconcile for reconcile in queued if uid in (None, reconcile.uid)])
+
+    def explain(self, ref: Reference) -> Sequence[dict[str, Any]]:
+        """
+        Return an object's recent watch events, reconciles and writes as dicts. `opkit explain` shows the same data.
+        """
+        self._require_reconciles("explain", ref)
+        target = self._target(ref)
+        entries: Sequence[dict[str, Any]] = []
+        if self._process is not None:
+            entries = self._process.operator.explain(tuple(target.resource), target.name, target.namespace)
+        return self._hooks.on_read("explain", entries)
+
+    def metric(self, name: str, /, **labels: str) -> float:
+        """
+        Return the current value of a metric, as in `op.metric("workqueue_adds_total", controller="webapps")`.
+
+        Series that differ in other labels are summed. For a histogram, add `_count`, `_sum` or `_bucket` (with `le`) to
+        the name. Raises `LookupError` for an unknown metric or label.
+        """
+        if self._process is None:
+            raise LookupError("there are no metrics before the operator has started; call drain() first")
+        return self._hooks.on_read("metric", value_of(read(self._process.operator), name, labels))
 
     @contextlib.contextmanager
     def burst(self) -> Iterator[None]:
         """Buffer watch events until the block ends, then deliver them together."""
+        self._hooks.on_ordering("burst")
         # Earlier events are not part of the burst.
         self.drain()
         self._faults.watch().hold()
@@ -320,6 +347,7 @@ class FakeEventInjector(Harness, Observations):
         """
         Pause the next call of this handler until the block ends, so that the test can act in the middle of a reconcile.
         """
+        self._hooks.on_ordering("pause")
         gate = self._gates[handler] = Gate()
         try:
             yield
@@ -399,28 +427,7 @@ class FakeEventInjector(Harness, Observations):
         """
         self._require_reconciles("check_idempotent", ref)
         self.settle(allow_requeues=True)
-        is_periodic = self._is_busy(RESYNCS)
-        before, versions = len(self._recorder.writes), _versions(self.store)
-        if not self.trigger(ref):
-            raise AssertionError(
-                f"cannot reconcile {describe(self._target(ref))}: the operator rejected the request; is the "
-                "object in its cache?"
-            )
-        if is_periodic:  # what later requeues write, such as a rotated key, is not a result of this run
-            with self._running():
-                self._wait_until_idle(600, PERIODIC)
-        self.settle(within=0 if is_periodic else 600, allow_requeues=True)
-        written = [w for w in self._recorder.writes[before:] if (w.verb, w.resource.kind_name) != ("patch", "events")]
-        of_kopf = set(map(id, self._process.kopf_writes)) if self._process is not None else ()
-        written = [w for w in written if id(w) not in of_kopf]  # such as those of a timer
-        if written and _versions(self.store) != versions:  # `written` excludes opkit's own Events
-            lines = "\n  ".join(
-                f"{w.verb} {w.resource.plural}{f'/{w.subresource}' if w.subresource else ''} {w.name}: {w.body}"
-                for w in written
-            )
-            raise AssertionError(
-                f"the handlers are not idempotent: reconciling the unchanged object again made these writes:\n  {lines}"
-            )
+        self._hooks.on_step(MethodCall("check_idempotent", lambda: _checks.check_idempotent(self, ref)))
 
     def check_converges(self, *, ignore: Collection[str] = ()) -> None:
         """
@@ -431,12 +438,7 @@ class FakeEventInjector(Harness, Observations):
         not replayed, and state outside the cluster is not reset. Raises `AssertionError` with the differences.
         """
         self.settle(allow_requeues=True)
-        self._check_replays(ignore)
-
-    def _check_replays(self, ignore: Collection[str]) -> None:
-        wanted = self._request(lambda: state(self.store, ignore))
-        with self._code.preserving_modules():
-            check(self.history, wanted, lambda: self._for_replay(collect_garbage=self._collect_garbage), ignore)
+        self._hooks.on_replay(MethodCall("check_converges", lambda: _checks.check_converges(self, ignore)))
 
     def check_schema(
         self, example: Manifests, *, ignore: Collection[str] = (), allow: Collection[str] = (), limit: int = 200
@@ -454,31 +456,9 @@ class FakeEventInjector(Harness, Observations):
         - `allow`: the checks whose findings are intended, by the names in the report, such as `"collision"`.
         - `limit`: the number of variants to try. If there are more, the check warns.
         """
-        from opkit.testing._schema_check.check import check_schema
-
-        @contextlib.contextmanager
-        def replay(salt: int) -> Iterator[tuple[Harness, Callable[[float, bool], bool]]]:
-            with self._for_replay(collect_garbage=True) as injector:
-                if salt:
-                    vary_random_values(injector, salt)
-                    injector._start += datetime.timedelta(hours=25 * salt, seconds=61 * salt)
-                play(injector, self.history.steps)
-                yield injector, injector._run_until_activity
-
-        with self._code.preserving_modules():
-            return check_schema(replay, example, ignore, allow, limit)
-
-    def _run_until_activity(self, deadline: float, ends_when_idle: bool) -> bool:
-        """Run the operator until it calls a handler or the cluster changes, and return whether that happened."""
-        before = (self.store.version, len(self._recorder.calls))
-
-        def is_unchanged() -> bool:
-            return (self.store.version, len(self._recorder.calls)) == before
-
-        with self._running():
-            self._loop.run_now()
-            self._run_while(lambda: is_unchanged() and (not ends_when_idle or self._is_busy(RESYNCS)), deadline)
-        return not is_unchanged()
+        call = MethodCall("check_schema", lambda: _checks.check_schema(self, example, ignore, allow, limit))
+        report: str = self._hooks.on_replay(call)
+        return report
 
     def _for_replay(self, *, collect_garbage: bool) -> FakeEventInjector:
         """Return an injector with this one's options, an empty cluster and new module globals."""
@@ -497,10 +477,3 @@ class FakeEventInjector(Harness, Observations):
         )
         injector._owns_code = False
         return injector
-
-
-def _versions(store: ClusterStore) -> dict[str, int]:
-    """
-    Return each object's resource version by UID. Events get 0, so that updates of their counts are not seen as changes.
-    """
-    return {record.uid: 0 if kind.key in EVENT_KINDS else record.version for kind, record in store.all_records()}

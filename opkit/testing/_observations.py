@@ -1,21 +1,17 @@
-"""Let a test inspect handler calls, API writes, queued reconciles and metrics, without advancing virtual time."""
+"""Let a test inspect handler calls, API writes and queued reconciles, without advancing virtual time."""
 
 from __future__ import annotations
 
 import dataclasses
 from collections.abc import Sequence
-from typing import Any
 
 from opkit._aliases.members import legacy_members
 from opkit._core.reconcile.report import Call
 from opkit._core.reconcile.triggers import Trigger
-from opkit._endpoints.metrics.samples import read
-from opkit._endpoints.metrics.values import value_of
-from opkit._registry.plan.plan import Plan
 from opkit._runtime.observers.observer import Write
 from opkit.testing._cluster_edits import ClusterEdits
-from opkit.testing._process import Process
-from opkit.testing._recorder import is_call_of
+from opkit.testing._process import RESYNCS, Process
+from opkit.testing._recorder import KOPF, is_call_of
 from opkit.testing._references import Reference
 
 
@@ -44,8 +40,6 @@ class Filtered:
 class Records(ClusterEdits):
     """Let a test query the recorded handler calls, API writes and filtered-out watch events."""
 
-    _plan: Plan
-
     def _require_reconciles(self, method: str, ref: Reference | None = None) -> None:
         """Raise `ValueError` if only kopf handles the object, or all objects, so that `method` would find nothing."""
         resources, hosted = self._plan.resources, self._plan.kopf_handlers
@@ -66,29 +60,31 @@ class Records(ClusterEdits):
     @property
     def now(self) -> float:
         """Return the virtual seconds since the start of the test."""
-        return self._recorder.now()
+        return self._hooks.on_read("now", self._recorder.now())
 
     def calls(self, handler: str | None = None, ref: Reference | None = None) -> Sequence[Call]:
         """Return the handler calls in order, optionally only those of one handler or object."""
         uid = self._uid(ref)
-        return [call for call in self._recorder.calls if is_call_of(handler, call) and uid in (None, call.uid)]
+        calls = [call for call in self._recorder.calls if is_call_of(handler, call) and uid in (None, call.uid)]
+        return self._hooks.on_read("calls", calls)
 
     def filtered(self, ref: Reference | None = None) -> Sequence[Filtered]:
         """Return the watch events that were filtered out."""
         uid = self._uid(ref)
-        return [
-            Filtered(one.type, one.by, one.controller, one.uid)
-            for one in self._recorder.filtered
-            if uid in (None, one.uid)
+        events = [
+            Filtered(event.type, event.by, event.controller, event.uid)
+            for event in self._recorder.filtered
+            if uid in (None, event.uid)
         ]
+        return self._hooks.on_read("filtered", events)
 
     def writes(self, ref: Reference | None = None) -> Sequence[Write]:
         """Return the API writes that opkit and the handlers sent, in order."""
-        return self._of_object(self._recorder.writes, ref)
+        return self._hooks.on_read("writes", self._of_object(self._recorder.writes, ref))
 
     def skipped_writes(self, ref: Reference | None = None) -> Sequence[Write]:
         """Return the writes that were skipped because they would have changed nothing."""
-        return self._of_object(self._recorder.skipped, ref)
+        return self._hooks.on_read("skipped_writes", self._of_object(self._recorder.skipped, ref))
 
     def _of_object(self, writes: Sequence[Write], ref: Reference | None) -> Sequence[Write]:
         if ref is None:
@@ -103,45 +99,42 @@ class Records(ClusterEdits):
 
         With `last`, return only that many of the latest entries.
         """
-        return self._recorder.timeline(last)
+        return self._hooks.on_read("timeline", self._recorder.timeline(last))
 
 
-class Observations(Records):
-    """Query the queues, per-object reconcile history and metrics of a single operator."""
+def scheduled_in(process: Process | None, now: float) -> list[Scheduled]:
+    """Return the reconciles that a process has queued, earliest first."""
+    resources = process.operator._watches if process is not None else None
+    queued = [
+        Scheduled(request.key, request.due - now, request.triggers, request.attempt, controller.name)
+        for served in resources or ()
+        for controller, request in served.waiting()
+    ]
+    return sorted(queued, key=lambda reconcile: reconcile.due_in)
 
-    _process: Process | None = None
 
-    def scheduled(self, ref: Reference | None = None) -> Sequence[Scheduled]:
-        """Return the queued reconciles, earliest first, optionally only those of one object."""
-        self._require_reconciles("scheduled", ref)
-        uid = self._uid(ref)
-        found = []
-        process = self._process
-        for served in (process.operator._watches or ()) if process is not None else ():
-            for controller, request in served.waiting():
-                if uid in (None, request.key):
-                    due_in = request.due - self.now
-                    found.append(Scheduled(request.key, due_in, request.triggers, request.attempt, controller.name))
-        return sorted(found, key=lambda one: one.due_in)
+def describe_work(process: Process, calls: Sequence[Call], now: float) -> list[str]:
+    """Describe the handlers that a process is running, and the reconciles that it has queued, apart from resyncs."""
+    running = [call for call in calls if call.outcome is None and call.controller != KOPF]
+    lines = [
+        f"handler {call.handler} for {call.namespace}/{call.name} has been running since virtual time {call.at:g} s"
+        for call in running
+    ]
+    lines += [
+        f"controller {queued.controller} will reconcile {_name_of(process, queued.uid)} in {queued.due_in:g} s "
+        f"({', '.join(sorted(queued.trigger))})"
+        for queued in scheduled_in(process, now)
+        if queued.trigger != RESYNCS
+    ]
+    lines += process.kopf_work(calls)
+    if running and process.loop.next_timer() is None:
+        lines.append(
+            "the running handlers are blocked forever, because no timer is left that could wake "
+            "them; waiting tasks: " + "; ".join(process.loop.waiting_tasks())
+        )
+    return lines
 
-    def explain(self, ref: Reference) -> Sequence[dict[str, Any]]:
-        """
-        Return an object's recent watch events, reconciles and writes as dicts. `opkit explain` shows the same data.
-        """
-        self._require_reconciles("explain", ref)
-        target = self._target(ref)
-        process = self._process
-        if process is None:
-            return []
-        return process.operator.explain(tuple(target.resource), target.name, target.namespace)
 
-    def metric(self, name: str, /, **labels: str) -> float:
-        """
-        Return the current value of a metric, as in `op.metric("workqueue_adds_total", controller="webapps")`.
-
-        Series that differ in other labels are summed. For a histogram, add `_count`, `_sum` or `_bucket` (with `le`) to
-        the name. Raises `LookupError` for an unknown metric or label.
-        """
-        if self._process is None:
-            raise LookupError("there are no metrics before the operator has started; call drain() first")
-        return value_of(read(self._process.operator), name, labels)
+def _name_of(process: Process, uid: str) -> str:
+    names = (served.name_of(uid) for served in process.operator._watches or ())
+    return next((name for name in names if name != uid), uid)

@@ -34,6 +34,10 @@ class Defaults:
     """Whether a filter's parameter, or a handler's with a union, is a dict that also has its model's attributes."""
     generates_doubtful_crds: bool
     """Whether a class without `crd=` gets only a warning if its kind may be another project's."""
+    search_reads_words: bool
+    """Whether the fault search takes words such as "paused" or "calls" for a test's declarations."""
+    allows_unused_ignore: bool
+    """Whether a test passes although a path in a check's `ignore` matches nothing."""
 
 
 UNDECLARED = Defaults(
@@ -48,6 +52,8 @@ UNDECLARED = Defaults(
     limits_collector_wait=True,
     annotated_bodies_are_dicts=True,
     generates_doubtful_crds=True,
+    search_reads_words=True,
+    allows_unused_ignore=True,
 )
 NEWEST = Defaults(
     version="0.4",
@@ -61,6 +67,8 @@ NEWEST = Defaults(
     limits_collector_wait=False,
     annotated_bodies_are_dicts=False,
     generates_doubtful_crds=False,
+    search_reads_words=False,
+    allows_unused_ignore=False,
 )
 DECLARABLE = (NEWEST,)
 

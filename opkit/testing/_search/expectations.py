@@ -9,7 +9,7 @@ from collections.abc import Collection, Sequence
 
 from opkit.testing._cluster_state import GENERATION, MISSING, Difference, Key, Path, RandomValues, State, value_at
 from opkit.testing._search.recording import Recording, Round, Step
-from opkit.testing._search.traced import Position
+from opkit.testing._search.tracer import Position
 
 # The usual words with which a spec stops an operator, and with which a status rejects a spec.
 _PAUSE = re.compile("pause|suspend|hibernat", re.IGNORECASE)

@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import collections
-import contextlib
 import dataclasses
-from collections.abc import Callable, Iterator, Mapping
-from typing import Any, TypeVar
+from collections.abc import Callable, Iterator
+from typing import Any
 
 import pytest
 
@@ -14,12 +13,11 @@ from opkit._core.reconcile.report import Call
 from opkit._runtime.handlers.run import current_run
 from opkit.testing._callers import caller, location
 from opkit.testing._cluster_state import Key, State
+from opkit.testing._hooks import Hooks, MethodCall
+from opkit.testing._interception import Interference, Request
 from opkit.testing._recorder import KOPF
 from opkit.testing._references import endpoint_of
-from opkit.testing._search.requests import Interference, Request
-from opkit.testing._search.traced import Position, TracedInjector
-
-T = TypeVar("T")
+from opkit.testing._search.tracer import Position, Tracer
 
 _OWN_FAULTS = {
     "fault": "fail(), watch() or a webhook fault",
@@ -78,6 +76,8 @@ class Round:
     """The locations of the called handlers, by name."""
     written: set[str] = dataclasses.field(default_factory=set)
     """The resources whose objects the test or the operator has changed."""
+    checkpoint: str = ""
+    """The line at which the test declares that the operator must see this round's state, if any."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -105,70 +105,79 @@ class Recording:
     """The reason why no fault can be injected into this test, if any."""
 
     def steps(self) -> Iterator[tuple[Position, Step]]:
-        for number, one in enumerate(self.rounds):
-            yield from (((number, index), step) for index, step in enumerate(one.steps))
+        for number, round_ in enumerate(self.rounds):
+            yield from (((number, index), step) for index, step in enumerate(round_.steps))
 
     def states(self) -> list[State]:
-        return [state for one in self.rounds for state in (one.changed, *(step.state for step in one.steps))]
+        return [state for round_ in self.rounds for state in (round_.changed, *(step.state for step in round_.steps))]
 
 
-class RecordingInjector(TracedInjector):
+class RecordingHooks(Hooks):
     """Run a test as usual, and fill `recording`."""
 
-    def __init__(self, *args: Any, **options: Any) -> None:
-        super().__init__(*args, **options)
-        self.recording = Recording(calls=self._recorder.calls)
+    def __init__(self, tracer: Tracer) -> None:
+        self._tracer = tracer
+        self._controls = tracer.controls
+        self.recording = Recording(calls=self._controls.recorder.calls)
         self._versions = self._versions_by_resource()
+        self._repetitions: collections.Counter[object] = collections.Counter()
 
     def _round(self) -> Round:
         rounds = self.recording.rounds
-        if len(rounds) <= self.position[0]:
+        if len(rounds) <= self._tracer.position[0]:
             rounds.append(Round(is_started=bool(rounds)))
         return rounds[-1]
 
-    def _perform(self, method: str, call: Callable[[], T], args: tuple[Any, ...], options: Mapping[str, Any]) -> T:
-        if self._loop.is_running():
-            self.recording.obstacle = "it changes the cluster from inside a handler"
-        return super()._perform(method, call, args, options)
-
-    def _change(self, method: str, call: Callable[[], T], args: tuple[Any, ...], options: Mapping[str, Any]) -> T:
+    def on_change(self, call: MethodCall) -> Any:
         current = self._round()
-        result = call()
-        key = self._key_of(method, args, options)
-        is_deletion = method == "delete" and "orphan" not in (*args[1:], options.get("propagation"))
-        text = f"{_VERBS.get(method, 'changes')} {key or 'manifests'}"
+        result = call.run()
+        key = self._controls.key_of(call)
+        is_deletion = call.method == "delete" and "orphan" not in (*call.args[1:], call.options.get("propagation"))
+        text = f"{_VERBS.get(call.method, 'changes')} {key or 'manifests'}"
         current.changes.append(Change(text, caller(), key if is_deletion else None))
         return result
 
-    def _step(self, method: str, call: Callable[[], T]) -> T:
-        current, started, first_call = self._round(), self._now(), len(self._recorder.calls)
+    def on_step(self, call: MethodCall) -> Any:
+        current = self._round()
+        started = self._controls.loop.time()
+        first_call = len(self._controls.recorder.calls)
         if not current.steps:
-            current.changed = self._state()
+            current.changed = self._tracer.state()
         try:
-            result = call()
+            result = call.run()
         except Exception as error:
-            self.recording.obstacle = f"it expects {type(error).__name__} from {method}()"
+            self.recording.obstacle = f"it expects {type(error).__name__} from {call.method}()"
             raise
-        current.steps.append(Step(method, self._now() - started, self._state(), self._work()))
-        current.calls += self._recorder.calls[first_call:]
-        current.handlers |= {one.handler: self._location_of(one.handler) for one in current.calls}
-        before, self._versions = self._versions, self._versions_by_resource()
+        current.steps.append(
+            Step(call.method, self._controls.loop.time() - started, self._tracer.state(), self._controls.work())
+        )
+        current.calls += self._controls.recorder.calls[first_call:]
+        current.handlers |= {run.handler: self._location_of(run.handler) for run in current.calls}
+        before = self._versions
+        self._versions = self._versions_by_resource()
         current.written |= {plural for plural, _ in before ^ self._versions}
-        self.recording.watched |= {stream.resource for stream in self._faults.streams()}
+        self.recording.watched |= self._controls.watched_resources()
         return result
 
     def _versions_by_resource(self) -> set[tuple[str, int]]:
-        return {(kind.plural, record.version) for kind, record in self.store.all_records()}
+        return {(kind.plural, record.version) for kind, record in self._controls.store.all_records()}
 
-    def _intercept(self, request: Request, name: str, where: str) -> Interference | None:
-        sent, resource = request.sent, request.resource
+    def on_request(self, request: Request) -> Interference | None:
+        sent = request.sent
+        resource = request.resource
         exists = False
-        if sent.name and (kind := self.store.kind_at(resource.kind_key)) and kind.endpoint(resource.version):
+        if sent.name and (kind := self._controls.store.kind_at(resource.kind_key)) and kind.endpoint(resource.version):
             namespace = sent.namespace if resource.namespaced else None
-            exists = self.store.find(endpoint_of(self.store, resource), sent.name, namespace) is not None
-        action, where = request.describe(exists), where or self._handler_for(request)
-        repetition = self._count((self.position, action, where)) - 1
-        point = Point(name, action, where, request.is_write, exists and request.has_version, repetition)
+            exists = (
+                self._controls.store.find(endpoint_of(self._controls.store, resource), sent.name, namespace) is not None
+            )
+        action = request.describe(exists)
+        where = self._tracer.request_line or self._handler_for(request)
+        repetition = self._repetitions[self._tracer.position, action, where]
+        self._repetitions[self._tracer.position, action, where] += 1
+        point = Point(
+            self._tracer.request_name, action, where, request.is_write, exists and request.has_version, repetition
+        )
         self.recording.points.append(point)
         return None
 
@@ -176,10 +185,10 @@ class RecordingInjector(TracedInjector):
         """Return the location of the handler on whose behalf opkit or kopf sends a request."""
         if (handler := getattr(current_run.get(), "handler", None)) is not None:
             return location(handler.file, handler.line)
-        for call in reversed(self._recorder.calls):
+        for call in reversed(self._controls.recorder.calls):
             if call.controller == KOPF and call.name == request.sent.name:
                 return self._location_of(call.handler)
-        for resource in self._plan.resources:
+        for resource in self._controls.plan.resources:
             if resource.resource.select([request.resource]) and resource.controllers:
                 is_finalizer = request.is_write and resource.finalizers
                 handler = resource.finalizers[0].handler if is_finalizer else resource.controllers[0].reconcile
@@ -188,75 +197,81 @@ class RecordingInjector(TracedInjector):
 
     def _location_of(self, name: str) -> str:
         """Return the location of the handler with this name, or else of the first one."""
-        handlers = sorted(self._handlers(), key=lambda one: one.name != name)
+        handlers = sorted(self._controls.handlers(), key=lambda handler: handler.name != name)
         return location(handlers[0].file, handlers[0].line) if handlers else ""
 
-    @contextlib.contextmanager
-    def burst(self) -> Iterator[None]:
-        self.recording.obstacle = "it has a fault of its own: burst()"
-        with super().burst():
-            yield
+    def on_ordering(self, method: str) -> None:
+        if method == "checkpoint":
+            self._round().checkpoint = caller() or "the test"
+        else:
+            self.recording.obstacle = f"it has a fault of its own: {method}()"
 
-    @contextlib.contextmanager
-    def pause(self, handler: str) -> Iterator[None]:
-        self.recording.obstacle = "it has a fault of its own: pause()"
-        with super().pause(handler):
-            yield
+    def on_replay(self, call: MethodCall) -> Any:
+        if call.method == "check_schema":
+            self.recording.obstacle = "it calls check_schema(), which has its own search"
+        return call.run()
 
-    def check_schema(self, *args: Any, **options: Any) -> str:
-        self.recording.obstacle = "it calls check_schema(), which has its own search"
-        return super().check_schema(*args, **options)
-
-    def end_tracing(self) -> None:
-        super().end_tracing()
-        if own := [_OWN_FAULTS[one.kind] for one in self._recorder.moments if one.kind in _OWN_FAULTS]:
+    def finish(self) -> None:
+        """Note the remaining obstacles, once the test's body has ended."""
+        if self._tracer.has_handler_calls:
+            self.recording.obstacle = "it changes the cluster from inside a handler"
+        if own := [_OWN_FAULTS[entry.kind] for entry in self._controls.recorder.moments if entry.kind in _OWN_FAULTS]:
             self.recording.obstacle = f"it has a fault of its own: {own[0]}"
-        if self._remote_hosts:
-            self.recording.obstacle = f"its handlers connect to {min(self._remote_hosts)}; mock that service"
+        if self._controls.remote_hosts:
+            self.recording.obstacle = f"its handlers connect to {min(self._controls.remote_hosts)}; mock that service"
 
 
-class LookAheadInjector(TracedInjector):
+class LookAhead(Hooks):
     """
     Record where the operator goes after one step of a test, if it is called more often.
 
     A fault causes more calls, so these states are no findings.
     """
 
-    def __init__(self, *args: Any, stop: Position, result: Step, steps: int, **options: Any) -> None:
-        """Create the injector. `result` gets the states after the step `stop`, and the test has this many `steps`."""
-        super().__init__(*args, **options)
+    def __init__(self, tracer: Tracer, stop: Position, result: Step, steps: int) -> None:
+        """Create the hooks. `result` gets the states after the step `stop`, and the test has this many `steps`."""
+        self._tracer = tracer
+        self._controls = tracer.controls
         self.has_looked = False
         self._stop_at = stop
         self._result = result
-        self._steps = steps
+        self._steps_left = steps
 
-    def _step(self, method: str, call: Callable[[], T]) -> T:
-        if self._count("steps") > self._steps:
+    def on_step(self, call: MethodCall) -> Any:
+        self._steps_left -= 1
+        if self._steps_left < 0:
             pytest.skip("the test waits for a state that has passed")
-        result = call()
-        if self.position != self._stop_at:
+        result = call.run()
+        if self._tracer.position != self._stop_at:
             return result
         self.has_looked = True
-        states, limit = [self._state()], len(self._recorder.calls) + _CALLS_AHEAD
-        has_timers = bool(self._plan.kopf_handlers) or any(one.polls for one in self._plan.resources)
+        states = [self._tracer.state()]
+        limit = len(self._controls.recorder.calls) + _CALLS_AHEAD
+        has_timers = bool(self._controls.plan.kopf_handlers) or any(
+            resource.polls for resource in self._controls.plan.resources
+        )
 
         def goes_on() -> bool:
-            if self._state() != states[-1]:
-                states.append(self._state())
-            return bool(has_timers or self._work()) and len(self._recorder.calls) < limit
+            if self._tracer.state() != states[-1]:
+                states.append(self._tracer.state())
+            return bool(has_timers or self._controls.work()) and len(self._controls.recorder.calls) < limit
 
-        self._run_while_time_lasts(goes_on)
+        self._controls.run_while(goes_on)
         self._result.later = states[1:]
-        self._result.resynced = self._twice(self._reconcile_all)
-        self._result.restarted = self._twice(self.restart) if self._plan.kopf_handlers else []
+        self._result.resynced = self._twice(self._controls.reconcile_all)
+        self._result.restarted = (
+            self._twice(self._controls.injector.restart) if self._controls.plan.kopf_handlers else []
+        )
         return result  # the test may still have to clean up its fakes
 
     def _twice(self, cause_calls: Callable[[], None]) -> list[State]:
         """Return the states after causing more handler calls twice, unless these fail or change nothing."""
-        before, retrying, states = self._state(), self._work()["retrying"], []
+        before = self._tracer.state()
+        retrying = self._controls.work()["retrying"]
+        states = []
         for _ in range(2):
             cause_calls()
-            self.drain()
-            self._run_while_time_lasts(lambda: bool(self._work()["running"]))
-            states.append(self._state())
-        return states if self._work()["retrying"] <= retrying and states[0] != before else []
+            self._controls.injector.drain()
+            self._controls.run_while(lambda: bool(self._controls.work()["running"]))
+            states.append(self._tracer.state())
+        return states if self._controls.work()["retrying"] <= retrying and states[0] != before else []

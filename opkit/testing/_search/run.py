@@ -6,14 +6,19 @@ import contextlib
 import datetime
 import re
 from collections.abc import Callable, Collection, Iterator
-from typing import Any
+from typing import Any, TypeVar
 
 from opkit.testing._callers import location
-from opkit.testing._search.attempt import AttemptInjector
-from opkit.testing._search.recording import LookAheadInjector, Recording, RecordingInjector
-from opkit.testing._search.traced import TracedInjector, Tracing
-from opkit.testing._search.views import Stack, UsualView, stack_of_test
+from opkit.testing._hooks import Hooks
+from opkit.testing._injector import FakeEventInjector
+from opkit.testing._search.attempt import Attempt
+from opkit.testing._search.controls import Controls
+from opkit.testing._search.recording import LookAhead, Recording, RecordingHooks
+from opkit.testing._search.tracer import Tracer, Tracing
+from opkit.testing._search.views import BaselineView, Stack, stack_of_test
 from opkit.testing._sources import HandlerModules
+
+H = TypeVar("H", bound=Hooks)
 
 _BEHIND = "the operator was down or behind"
 _FURTHER = "the operator was further after an extra run"
@@ -22,15 +27,15 @@ _FURTHER = "the operator was further after an extra run"
 class Run:
     """Hold one run of a test. `error` is its first error."""
 
-    def __init__(self, kind: Callable[[int], Callable[..., TracedInjector]], tracing: Tracing, kept: Collection[str]):
-        """Create a run. `kind` returns the class for the injector with a given number."""
-        self.injectors: list[TracedInjector] = []
+    def __init__(self, make_hooks: Callable[[Tracer], Hooks], tracing: Tracing, kept: Collection[str]):
+        """Create a run. `make_hooks` is called for each injector that the test creates."""
+        self.tracers: list[Tracer] = []
         self.error: BaseException | None = None
         self.interruption: BaseException | None = None
         """The error of a timeout or of Ctrl-C."""
         self.view = tracing.view
         self.first: Run | None = None
-        """The failed run that this one repeats, with the usual view."""
+        """The failed run that this one repeats, with the baseline's values."""
         self.essential: set[object] = set()
         """The statements that change the cluster, run the operator or fail without a fault, whose errors must stay."""
         self.reached: set[object] = set()
@@ -42,18 +47,18 @@ class Run:
         """The reasons why other failed assertions don't count."""
         self.repeats_finding = False
         """Whether this run repeats an attempt that has just failed."""
-        self._kind = kind
+        self._make_hooks = make_hooks
         self._tracing = tracing
         self._kept = kept
 
-    def make(self, code: HandlerModules, *args: Any, **options: Any) -> TracedInjector:
+    def make(self, code: HandlerModules, *args: Any, **options: Any) -> FakeEventInjector:
         """Create an injector for the `event_injector` fixture."""
         code.clock.start += datetime.timedelta(seconds=self._tracing.delay)
-        if self._tracing.is_rerun and not self.injectors and (code.has_imported_modules or self._tracing.delay):
+        if self._tracing.is_rerun and not self.tracers and (code.has_imported_modules or self._tracing.delay):
             code.restart(self._kept)  # they still have the state of the previous run, or the time of their import
-        number = len(self.injectors)
-        self.injectors.append(self._kind(number)(code, *args, tracing=self._tracing, number=number, **options))
-        return self.injectors[-1]
+        injector = FakeEventInjector(code, *args, **options)
+        self.tracers.append(Tracer(Controls(injector), len(self.tracers), self._tracing, self._make_hooks))
+        return injector
 
     def interrupt(self, error: BaseException) -> None:
         """End the run with an error, even if the operator takes it for the failure of a handler."""
@@ -62,9 +67,9 @@ class Run:
             raise error
 
         self.interruption = error
-        for injector in self.injectors:
-            if injector._loop.is_running():
-                injector._loop.interrupt(fail)
+        for tracer in self.tracers:
+            if tracer.controls.loop.is_running():
+                tracer.controls.loop.interrupt(fail)
 
     def observe(self, name: str, value: Any) -> Any:
         """Return what the test gets for a log or metric that it has read."""
@@ -94,7 +99,7 @@ class Run:
         stack, text = key
         attempt = self.attempt
         if attempt is None or not attempt.has_injected or key in self.essential:
-            return any(isinstance(injector, LookAheadInjector) and injector.has_looked for injector in self.injectors)
+            return any(hooks.has_looked for hooks in self._hooks_of(LookAhead))
         self.reached.add(key)
         assertion = f"{location(*stack[0])}: {text}" if stack else text
         if attempt.is_behind or attempt.comparison.is_ahead:
@@ -102,7 +107,7 @@ class Run:
             return True
         view = self.view
         # Released versions accept repeats in anything that the test calls `calls`, such as a filtered copy of a list.
-        if isinstance(view, UsualView) and re.search(r"\bcalls\b", text) and view.differs_only_by_repeats():
+        if isinstance(view, BaselineView) and re.search(r"\bcalls\b", text) and view.differs_only_by_repeats():
             view.repeated["calls"] = "named"
             return True
         self.failed[key] = assertion
@@ -113,21 +118,29 @@ class Run:
         return False
 
     def end_tracing(self) -> None:
-        for injector in self.injectors:
-            injector.end_tracing()
+        """Let the injectors behave as plain ones, because the test's body has ended."""
+        for tracer in self.tracers:
+            tracer.is_active = False
+        for hooks in self._hooks_of(RecordingHooks):
+            hooks.finish()
+        if self.attempt is not None:
+            self.attempt.end_killed()  # while the test's mocks are still in place
+
+    def _hooks_of(self, kind: type[H]) -> list[H]:
+        return [tracer.hooks for tracer in self.tracers if isinstance(tracer.hooks, kind)]
 
     @property
     def _progress(self) -> object:
-        return [(injector.position, injector._counts["changes"]) for injector in self.injectors]
+        return [(tracer.position, tracer.changes) for tracer in self.tracers]
 
     @property
     def _is_busy(self) -> bool:
-        return any(injector._is_busy_with for injector in self.injectors)
+        return any(tracer.current_method for tracer in self.tracers)
 
     @property
     def recordings(self) -> list[Recording]:
-        return [one.recording for one in self.injectors if isinstance(one, RecordingInjector)]
+        return [hooks.recording for hooks in self._hooks_of(RecordingHooks)]
 
     @property
-    def attempt(self) -> AttemptInjector | None:
-        return next((one for one in self.injectors if isinstance(one, AttemptInjector)), None)
+    def attempt(self) -> Attempt | None:
+        return next(iter(self._hooks_of(Attempt)), None)

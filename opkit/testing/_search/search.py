@@ -14,16 +14,14 @@ from collections.abc import Callable, Collection, Sequence
 import pytest
 
 from opkit.testing._callers import is_user_code, location
-from opkit.testing._search.attempt import AHEAD, NEEDS_OPERATOR, AttemptInjector, name_of
+from opkit.testing._hooks import Hooks
+from opkit.testing._search.attempt import AHEAD, NEEDS_OPERATOR, Attempt, name_of
 from opkit.testing._search.expectations import Expectations
 from opkit.testing._search.faults import Fault, Outage, faults_of
-from opkit.testing._search.recording import LookAheadInjector, RecordingInjector, Step
+from opkit.testing._search.recording import LookAhead, RecordingHooks, Step
 from opkit.testing._search.run import Run
-from opkit.testing._search.traced import Position, TracedInjector, Tracing, View
-from opkit.testing._search.views import RecordingView, UsualView
-
-# The timeline entries that a report shows before and after the fault.
-_BEFORE, _AFTER = 30, 30
+from opkit.testing._search.tracer import Position, Tracer, Tracing, View
+from opkit.testing._search.views import BaselineView, RecordingView
 
 # The further runs without faults that check whether a difference is random.
 _CONFIRMATIONS = 3
@@ -88,11 +86,11 @@ class Search:
         """Create a search. `execute` runs the test with fresh fixtures, and sets the run's `error`."""
         self._execute, self._ignore, self._kept = execute, ignore, kept
         self._expectations: list[Expectations] = []
-        self._salt = 0
-        self._usual = RecordingView()
+        self._variation_seed = 0
+        self._baseline = RecordingView()
         self._result = Result()
         self._confirmed: set[object] = set()
-        self.first_run = Run(lambda _: RecordingInjector, Tracing(ignore, self._usual, is_rerun=False), kept)
+        self.first_run = Run(RecordingHooks, Tracing(ignore, self._baseline, is_rerun=False), kept)
         """The test's ordinary run, which must have passed before `search` is called."""
 
     def search(self, limit: int, only: str | None = None) -> Result:
@@ -168,20 +166,27 @@ class Search:
         return outcome
 
     def _new_run(
-        self, number: int | None, kind: Callable[..., TracedInjector], view: View, salt: int = 0, delay: float = 0
+        self,
+        number: int | None,
+        make_hooks: Callable[[Tracer], Hooks],
+        view: View,
+        variation_seed: int = 0,
+        delay: float = 0,
     ) -> Run:
-        """Prepare a run with one injector of this kind, or with all of them if `number` is `None`."""
-        tracing = Tracing(self._ignore, view, salt, delay)
-        run = Run(lambda one: kind if number in (None, one) else TracedInjector, tracing, self._kept)
+        """Prepare a run with hooks for the injector with this number, or for all of them if it is `None`."""
+        tracing = Tracing(self._ignore, view, variation_seed, delay)
+        run = Run(
+            lambda tracer: make_hooks(tracer) if number in (None, tracer.number) else Hooks(), tracing, self._kept
+        )
         if not delay:  # a test may fail at another time
             run.essential = self.first_run.essential
         return run
 
     def _repeat_without_faults(self, delay: float = 0) -> None:
         """Check that the test is repeatable, and learn which of its values are random."""
-        self._salt += 1
+        self._variation_seed += 1
         view = RecordingView()
-        run = self._new_run(None, RecordingInjector, view, self._salt, delay)
+        run = self._new_run(None, RecordingHooks, view, self._variation_seed, delay)
         self._execute(run)
         if run.error is not None:
             raise NotSearched(
@@ -194,17 +199,21 @@ class Search:
             if len(states[0]) != len(states[1]) or any(map(expected.differences, *states)):
                 expected.random = before
                 raise NotSearched("it takes another course each time, even without a fault")
-        self._usual.learn(view, is_delayed=bool(delay))
-        if fakes := self._usual.outliving(view):
+        self._baseline.learn(view, is_delayed=bool(delay))
+        if fakes := self._baseline.outliving(view):
             self._result.warnings[OUTLIVING] = ", ".join(fakes)
 
     def _look_ahead(self, number: int, position: Position, step: Step) -> None:
         expectations = self._expectations[number]
-        kind = functools.partial(LookAheadInjector, stop=position, steps=len(list(expectations.recording.steps())))
-        self._execute(self._new_run(number, functools.partial(kind, result=step), View()))
+        make_hooks = functools.partial(LookAhead, stop=position, steps=len(list(expectations.recording.steps())))
+        self._execute(self._new_run(number, functools.partial(make_hooks, result=step), View()))
         if step.ahead:  # these states may have random values of their own
             again = dataclasses.replace(step, later=[], resynced=[], restarted=[])
-            self._execute(self._new_run(number, functools.partial(kind, result=again), View(), salt=1, delay=_DELAY))
+            self._execute(
+                self._new_run(
+                    number, functools.partial(make_hooks, result=again), View(), variation_seed=1, delay=_DELAY
+                )
+            )
             expectations.random.learn(step.ahead, again.ahead)
 
     def _is_new(self, finding: Finding) -> bool:
@@ -217,12 +226,12 @@ class Search:
 
     def _attempt(self, number: int, fault: Fault, repeats_finding: bool = False) -> Finding | str | None:
         """Run the test with a fault. Return a finding, the reason why it can't be judged, or `None` if it passes."""
-        kind = functools.partial(AttemptInjector, fault=fault, expectations=self._expectations[number], kept=self._kept)
-        first = run = self._new_run(number, kind, View())
+        make_hooks = functools.partial(Attempt, fault=fault, expectations=self._expectations[number], kept=self._kept)
+        first = run = self._new_run(number, make_hooks, View())
         self._execute(first)
         if first.failed or isinstance(_outcome(first), Finding):
             missed = (number, fault.first) if isinstance(fault, Outage) and fault.first < fault.last else None
-            run = self._new_run(number, kind, UsualView(self._usual, missed))
+            run = self._new_run(number, make_hooks, BaselineView(self._baseline, missed))
             run.first = first
             run.repeats_finding = repeats_finding
             self._execute(run)
@@ -232,7 +241,7 @@ class Search:
 
     def _note_excused(self, run: Run) -> None:
         """Add to the result what has failed in an attempt that has passed in the end."""
-        if run.first is not None and isinstance(run.view, UsualView):
+        if run.first is not None and isinstance(run.view, BaselineView):
             assertions = [assertion for key, assertion in run.first.failed.items() if key not in run.failed]
             if run.first.error is not None:
                 assertions.append(_failure(run.first.error)[0])
@@ -257,7 +266,7 @@ def _outcome(run: Run) -> Finding | str | None:
     details = ""
     if error is not None:
         summary, details = _failure(error)
-        details += run.view.explain() if isinstance(run.view, UsualView) else ""
+        details += run.view.explain() if isinstance(run.view, BaselineView) else ""
         # A missing or extra object says more than the assertion, and that says more than a field.
         problems = [*problems, summary] if attempt.unrecovered else [summary, *problems]
     elif not attempt.unrecovered and problems:
@@ -265,11 +274,10 @@ def _outcome(run: Run) -> Finding | str | None:
         details = f"If such a difference is harmless, exclude it with opkit_faults(ignore={paths[:3]}).\n"
     if not problems:
         return None
-    timeline = attempt._recorder.excerpt("FAULT", _BEFORE, _AFTER)
-    return Finding(attempt.name, str(attempt.fault), problems, f"{details}\nTimeline:\n{timeline}")
+    return Finding(attempt.name, str(attempt.fault), problems, f"{details}\nTimeline:\n{attempt.timeline()}")
 
 
-def _inconclusive(run: Run, attempt: AttemptInjector, error: BaseException) -> str:
+def _inconclusive(run: Run, attempt: Attempt, error: BaseException) -> str:
     """Return the reason why a test's error says nothing about the operator, or ""."""
     if isinstance(error, pytest.skip.Exception):
         return error.msg or "the test skips itself"

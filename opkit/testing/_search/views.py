@@ -26,7 +26,7 @@ import pytest
 from opkit.testing._callers import is_user_code
 from opkit.testing._search.calls import FakeCall, fields_of, without_repeats
 from opkit.testing._search.fakes import Member, Path, members_of, reachable
-from opkit.testing._search.traced import TracedInjector, View
+from opkit.testing._search.tracer import Tracer, View
 
 T = TypeVar("T")
 
@@ -80,10 +80,10 @@ class RecordingView(View):
         return value
 
     @contextlib.contextmanager
-    def step(self, injector: TracedInjector) -> Iterator[None]:
-        position: Step = (injector.number, *injector.position)
-        first_call = len(injector._recorder.calls)
-        members = self._members(injector)
+    def step(self, tracer: Tracer) -> Iterator[None]:
+        position: Step = (tracer.number, *tracer.position)
+        first_call = len(tracer.controls.recorder.calls)
+        members = self._members(tracer)
         self._initial = self._initial or {member.path: (member, _contents(member.value)) for member in members}
         for member in members:
             log = self._logs.get(member.path)
@@ -91,9 +91,9 @@ class RecordingView(View):
             if items is not None and (log is None or log.round != position[:2] or not _is_same(items, log.shown)):
                 self._logs[member.path] = _Log(items, items, position[:2])
         yield
-        runs = {(call.uid, call.handler) for call in injector._recorder.calls[first_call:]}
+        runs = {(call.uid, call.handler) for call in tracer.controls.recorder.calls[first_call:]}
         self.calls[position] = {}
-        for member in self._members(injector):
+        for member in self._members(tracer):
             if (items := member.items()) is None:
                 continue
             log = self._logs.get(member.path)
@@ -103,11 +103,11 @@ class RecordingView(View):
             self.calls[position] |= {member.path: list(log.calls)} if log.calls else {}
             log.shown = self._show(member, log, items, position)
 
-    def _members(self, injector: TracedInjector) -> list[Member]:
+    def _members(self, tracer: Tracer) -> list[Member]:
         scopes: dict[object, Mapping[str, Any]] = {}
         for depth, frame in enumerate(frames_of_test()):
             scopes |= {depth: dict(frame.f_locals), frame.f_code.co_filename: frame.f_globals}
-        members = list(reachable({**scopes, "handlers": injector._code._modules()}, self._expected))
+        members = list(reachable({**scopes, "handlers": tracer.controls.code._modules()}, self._expected))
         harmless = {id(member.value) for member in members if member.repeats != "reported"}
         return [member for member in members if member.repeats != "reported" or id(member.value) not in harmless]
 
@@ -131,7 +131,7 @@ class RecordingView(View):
         ]
 
 
-class UsualView(RecordingView):
+class BaselineView(RecordingView):
     """Show a test the values of the run without faults, and its fakes without their harmless repeats."""
 
     def __init__(self, usual: RecordingView, missed: tuple[int, int] | None) -> None:
@@ -139,7 +139,7 @@ class UsualView(RecordingView):
         super().__init__()
         self.repeated: dict[str, str] = {}
         """The `Member.repeats` of each list that has had repeats."""
-        self._usual = usual
+        self._baseline = usual
         self._history: dict[object, tuple[Member, set[FakeCall]]] = {}
         self.differences: dict[str, str] = {}
         """A lost or different call of each list that has one."""
@@ -152,7 +152,7 @@ class UsualView(RecordingView):
     def observe(self, name: str, value: T) -> T:
         key = (name, stack_of_test())
         self.values[key].append(None)
-        if not (values := self._usual.values.get(key)):
+        if not (values := self._baseline.values.get(key)):
             return value
         usual: T = values[min(len(self.values[key]), len(values)) - 1]
         if not name.startswith("body "):
@@ -178,7 +178,7 @@ class UsualView(RecordingView):
         return bool(differs) and not self.differences and self.repeating("named") in ("", "calls")
 
     def _show(self, member: Member, log: _Log, items: list[Any], position: Step) -> list[Any]:
-        recorded = {step: logs.get(member.path, []) for step, logs in self._usual.calls.items()}
+        recorded = {step: logs.get(member.path, []) for step, logs in self._baseline.calls.items()}
         # A test that polls may take more steps than usual.
         wanted = recorded.get(
             max((step for step in recorded if (*position[:2], 0) <= step <= position), default=position), []

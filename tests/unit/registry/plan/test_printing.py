@@ -99,6 +99,8 @@ def test_plan_prints_as_text(plan):
           a finalizer waits for the garbage collector: 300 s
           typed filters and unions: dicts with attributes
           a class whose kind may be another project's: reported
+          the fault search: guesses from words
+          an unused path in a test's ignore: reported
 
         1 resource, 2 controllers, 1 finalizer, 4 watches (cluster-wide or in each namespace); 3 if watches are shared
     """

@@ -1,4 +1,4 @@
-"""Show each API request of a simulated operator to the search, which may make it fail or kill the operator."""
+"""Show each API request of a simulated operator to a hook, which may make it fail or kill the operator."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import contextlib
 import contextvars
 import dataclasses
 from collections.abc import Callable
-from typing import Any, Protocol, TypeVar
+from typing import Any, TypeVar
 
 from opkit._apiserver.cluster import NOTHING_SENT, Sent
 from opkit._apiserver.faults import Fault
@@ -80,16 +80,12 @@ class Interference:
     after: Callable[[], None] | None = None
 
 
-class Interceptor(Protocol):
-    """Choose the interference with each request."""
-
-    def intercept(self, request: Request) -> Interference | None: ...
-
-
 class InterceptedConnection(ProcessConnection):
-    """Ask an interceptor about each request. A request of a killed process never returns."""
+    """Ask `on_request` about each request. A request of a killed process never returns."""
 
-    interceptor: Interceptor
+    def __init__(self, *args: Any, on_request: Callable[[Request], Interference | None], **options: Any) -> None:
+        super().__init__(*args, **options)
+        self._on_request = on_request
 
     async def list(self, *arguments: Any, **options: Any) -> builtins.list[Raw]:
         token = is_plain_list.set(True)
@@ -104,7 +100,7 @@ class InterceptedConnection(ProcessConnection):
         self.check()
         disturbed = self._disturbed(Request(verb, resource, subresource, sent), request)
         with contextlib.suppress(_Killed):
-            return await super()._request(verb, resource, subresource, disturbed)
+            return await super()._request(verb, resource, subresource, disturbed, sent=sent)
         return await asyncio.get_running_loop().create_future()
 
     def request_now(
@@ -117,7 +113,7 @@ class InterceptedConnection(ProcessConnection):
             raise asyncio.CancelledError from None  # the caller blocks the event loop, so it can't be left waiting
 
     def _disturbed(self, request: Request, execute: Callable[[Endpoint], T]) -> Callable[[Endpoint], T]:
-        interference = self.interceptor.intercept(request)
+        interference = self._on_request(request)
         if interference is None:
             return execute
         pending = [interference.before] if interference.before is not None else []
