@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import collections
 import contextlib
+import dataclasses
 import logging
 from collections.abc import Callable, Collection, Sequence
 from typing import Any
@@ -13,6 +14,7 @@ import pytest
 from opkit._apiserver import faults
 from opkit._core.reconcile.report import Call, Outcome
 from opkit._runtime.handlers.run import current_run
+from opkit.testing._callers import caller
 from opkit.testing._cluster_state import MISSING, Difference, Key, Path, State
 from opkit.testing._failures import NotSettled
 from opkit.testing._hooks import Hooks, MethodCall
@@ -20,13 +22,12 @@ from opkit.testing._interception import Interference, Request, is_plain_list
 from opkit.testing._process import Process
 from opkit.testing._recorder import describe_call
 from opkit.testing._references import endpoint_of
-from opkit.testing._search.expectations import Comparison, Expectations, has_swapped_values
+from opkit.testing._search import missed_states
+from opkit.testing._search.expectations import Comparison, Expectations, find_swapped_value
 from opkit.testing._search.faults import Fault, Outage
 from opkit.testing._search.recording import Step
+from opkit.testing._search.skips import AttemptSkipped, Rule
 from opkit.testing._search.tracer import Tracer
-
-NEEDS_OPERATOR = "the test needs a state that the stopped operator could not produce"
-AHEAD = "the test does not expect the operator to be further after an extra run"
 
 # How many more steps than without the fault a round may take, in a test that polls until a condition holds.
 _EXTRA_STEPS = 200
@@ -81,8 +82,8 @@ class Attempt(Hooks):
         """Whether the test has let the operator run during an outage that still lasts."""
         self.comparison = Comparison()
         """The comparison after the last step."""
-        self.has_diverged = False
-        """Whether the test has made a change while the operator was ahead."""
+        self.late_change = ""
+        """The first line at which the test has made a change while the operator was ahead, if any."""
         self.unrecovered: list[str] = []
         """What was wrong after the first step from which the operator did not recover."""
         self._watches = _Watches()
@@ -171,14 +172,15 @@ class Attempt(Hooks):
 
     def on_change(self, call: MethodCall) -> Any:
         fault = self.fault
-        self.has_diverged |= self.comparison.is_ahead
+        if self.comparison.is_ahead and not self.late_change:
+            self.late_change = caller() or call.method
         if isinstance(fault, Outage) and not self.has_injected and self._tracer.position[0] == fault.first:
             self._note_fault()
             # The old process still serves webhooks, as another replica would.
             self._watches.hold(fault.resource)
         key = self._controls.key_of(call) if self.is_behind else None
         if key is not None and call.method != "add" and self._needs_operator(call.method, key):
-            pytest.skip(NEEDS_OPERATOR)
+            raise AttemptSkipped(Rule.NEEDS_OPERATOR, f"it calls {call.method}() for {key} during the outage")
         return call.run()
 
     def _end_write_loop(self, request: Request) -> None:
@@ -221,7 +223,7 @@ class Attempt(Hooks):
         step = self._expectations.step_at(self._tracer.position)
         result = None
         self._check_progress()
-        if isinstance(fault, Outage) and self._tracer.position[0] == fault.first < fault.last:
+        if isinstance(fault, Outage) and self._tracer.position[0] == fault.missed_round:
             assert step is not None
             self._pass_outage(fault, step)
         else:
@@ -239,13 +241,13 @@ class Attempt(Hooks):
         number, index = self._tracer.position
         extra = index - len(self._recording.rounds[number].steps) if number < len(self._recording.rounds) else 0
         if self.is_behind and extra >= 0 and index:
-            pytest.skip(NEEDS_OPERATOR)
+            raise AttemptSkipped(Rule.NEEDS_OPERATOR, "it waits for a condition during the outage")
         if extra > _EXTRA_STEPS:
             pytest.fail("the test waits forever")
 
     def _pass_outage(self, outage: Outage, step: Step) -> None:
         if step.method == "trigger":
-            pytest.skip(NEEDS_OPERATOR)
+            raise AttemptSkipped(Rule.NEEDS_OPERATOR, "it calls trigger() during the outage")
         if outage.resource == faults.ANY:
             self._controls.loop.sleep_until(self._controls.loop.time() + step.duration)
         else:
@@ -273,22 +275,27 @@ class Attempt(Hooks):
         if self._killed and self._extra_work(step)["running"]:
             self.end_killed()  # it may hold a lock that has survived the restart, as in a closure
             self._controls.run_while(is_recovering)
-        if any(_is_exhausted(call.error) for call in self._controls.recorder.calls):
-            pytest.skip("a mock has run out of values in its side_effect")
+        if exhausted := [call for call in self._controls.recorder.calls if _is_exhausted(call.error)]:
+            raise AttemptSkipped(Rule.EXHAUSTED_MOCK, f"{exhausted[0].handler} has called it for {exhausted[0].name}")
         self._hit = []
         self.comparison = self._compare()
-        fault, expected = self.fault, self._expectations
-        if has_swapped_values(self.comparison.wrong):
-            pytest.skip("the result depends on the order in which the objects are handled")
-        if self.comparison.wrong and isinstance(fault, Outage) and fault.first < fault.last == self._tracer.position[0]:
-            self._counters |= expected.counters(self._tracer.position, self.comparison.wrong)
-            self.comparison = self._compare()
-            if expected.depends_on_intermediate_state(self._tracer.position, self.comparison.wrong, self._between):
-                pytest.skip(NEEDS_OPERATOR)
+        if swapped := find_swapped_value(self.comparison.wrong):
+            raise AttemptSkipped(Rule.SWAPPED_VALUES, str(swapped))
+        if self.comparison.wrong and self.fault.missed_round == self._tracer.position[0] - 1:
+            self._allow_for_missed_state()
         wrong = self.comparison.wrong
         stuck = self._extra_work(step).keys() - {"waiting"}
         if not self.unrecovered and (stuck or any(not difference.path for difference in wrong)):
             self.unrecovered = self.describe(wrong) + ([self._describe_stuck()] if stuck else [])
+
+    def _allow_for_missed_state(self) -> None:
+        """Stop comparing the counters that stay behind, and skip the attempt if a rule explains the rest."""
+        facts = self._expectations.missed_state(self._tracer.position, self.comparison.wrong, self._between)
+        self._counters |= missed_states.lagging_counters(facts)
+        self.comparison = self._compare()
+        facts = dataclasses.replace(facts, wrong=self.comparison.wrong)
+        if facts.wrong and (skip := missed_states.explain(facts, self._controls.reads_words)):
+            raise AttemptSkipped(skip.rule, skip.evidence)
 
     def _compare(self) -> Comparison:
         return self._expectations.compare(
@@ -328,6 +335,16 @@ class Attempt(Hooks):
                     f"{difference.key} {'is never deleted' if difference.key in usual else 'should not exist'}"
                 )
         return lines
+
+    def suggest_checkpoint(self) -> str:
+        """Return how the test can declare the state that the operator has missed, or "" if it has missed none."""
+        if self.fault.missed_round is None:
+            return ""
+        change = self._recording.rounds[self.fault.missed_round + 1].changes[0]
+        return (
+            "If no operator could make up for the missed state, as after a pause or a rejected spec, "
+            f"call op.checkpoint() before the test {change.text} ({change.where})."
+        )
 
     def timeline(self) -> str:
         """Return the part of the timeline around the fault."""

@@ -20,8 +20,7 @@ Repeats = Literal["reported", "declared", "named"]
 
 # The lists in the objects of these libraries record calls.
 _LIBRARIES = frozenset({"responses", "respx", "requests_mock", "pytest_httpx", "aioresponses", "pytest_mock"})
-# Released versions accept repeats under these names in any fake.
-_NAMES = ("calls", "call_count", "await_count", "call_args_list", "await_args_list", "mock_calls", "method_calls")
+_MOCK_RECORDS = ("call_count", "await_count", "call_args_list", "await_args_list", "mock_calls", "method_calls")
 _SCALARS = (str, bytes, int, float, type(None))
 _MAX_DEPTH = 10
 _MAX_COUNT = 100_000
@@ -35,7 +34,7 @@ class Member:
     value: Any
     owner: Any = None
     repeats: Repeats = "reported"
-    """Whether repeats in it are reported, or harmless because of its type or its name."""
+    """Whether repeats in it are reported, or harmless because of its type or, without `use_defaults`, its name."""
 
     def __str__(self) -> str:
         return ".".join(str(name) for name in self.path[1:] if name != "cell_contents")
@@ -62,7 +61,9 @@ class Member:
             self.owner.called = bool(self.owner.call_count)
 
 
-def reachable(scopes: Mapping[object, Mapping[str, Any]], expected: Mapping[Path, Any]) -> Iterator[Member]:
+def reachable(
+    scopes: Mapping[object, Mapping[str, Any]], expected: Mapping[Path, Any], reads_words: bool
+) -> Iterator[Member]:
     """Yield what these variables lead to, the nearest first. Add the missing records of the `expected` calls."""
     waiting = collections.deque(Member((name,), scope) for name, scope in scopes.items())
     seen: dict[object, Any] = {}
@@ -82,17 +83,19 @@ def reachable(scopes: Mapping[object, Mapping[str, Any]], expected: Mapping[Path
             elif member.repeats == "named" and other[:-1] == path and isinstance(value, dict):
                 value.setdefault(other[-1], 0 if call is None else [])
         for name, child in members_of(value).items():
-            repeats = _repeats(member, name, child)
+            repeats = _repeats(member, name, child, reads_words)
             if not issubclass(type(child), _SCALARS) or repeats == "named":
                 waiting.append(Member((*path, name), child, value, repeats))
 
 
-def _repeats(owner: Member, name: object, value: object) -> Repeats:
+def _repeats(owner: Member, name: object, value: object, reads_words: bool) -> Repeats:
     module = owner.value.__name__ if type(owner.value) is ModuleType else type(owner.value).__module__
     if issubclass(type(value), CallLog) or str(module).partition(".")[0] in _LIBRARIES or name == "spy_return_list":
         return "declared"
-    if name in _NAMES:
-        return "declared" if _is_mock(owner.value) and name != "calls" else "named"
+    if name in _MOCK_RECORDS and _is_mock(owner.value):
+        return "declared"
+    if reads_words and name in ("calls", *_MOCK_RECORDS):
+        return "named"
     return owner.repeats if issubclass(type(owner.value), dict | CellType) else "reported"
 
 

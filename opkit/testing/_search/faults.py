@@ -28,6 +28,7 @@ class RequestFault:
 
     effect: Effect
     point: Point
+    missed_round = None
 
     @property
     def name(self) -> str:
@@ -49,6 +50,11 @@ class Outage:
     circumstances: str
 
     @property
+    def missed_round(self) -> int | None:
+        """Return the round whose state the operator never sees, if the outage lasts for two."""
+        return self.first if self.first < self.last else None
+
+    @property
     def name(self) -> str:
         what = "down" if self.is_down else "behind" if self.resource == "*" else f"behind:{self.resource}"
         return f"{what}:{self.first + 1}" + (f"-{self.last + 1}" if self.last > self.first else "")
@@ -65,7 +71,7 @@ def faults_of(recording: Recording) -> list[Fault]:
     """Return all faults. Those at repeated requests come last, so that a limit on attempts drops them first."""
     points = sorted(recording.points, key=lambda point: point.repetition)
     at_requests = [RequestFault(effect, point) for point in points for effect in _effects(point)]
-    first = [one for one in at_requests if not one.point.repetition]
+    first = [fault for fault in at_requests if not fault.point.repetition]
     return [*first, *_outages(recording), *at_requests[len(first) :]]
 
 
@@ -79,11 +85,12 @@ def _effects(point: Point) -> Sequence[Effect]:
 def _outages(recording: Recording) -> Iterator[Outage]:
     for length in (1, 2):
         for first in range(len(recording.rounds) - length + 1):
-            rounds, last = recording.rounds[first : first + length], first + length - 1
-            if not all(one.changes and one.steps for one in rounds):
+            rounds = recording.rounds[first : first + length]
+            last = first + length - 1
+            if not all(round_.changes and round_.steps for round_ in rounds):
                 continue
-            changes = [f"{one.text} ({one.where})" for each in rounds for one in each.changes]
-            handlers = list({f"{name} ({where})": None for one in rounds for name, where in one.handlers.items()})
+            changes = [f"{change.text} ({change.where})" for round_ in rounds for change in round_.changes]
+            handlers = list({f"{name} ({where})": None for round_ in rounds for name, where in round_.handlers.items()})
             text = _listed(changes) + (f", normally handled by {_listed(handlers)}" if handlers else "")
             # An operator that has not started yet is down anyway.
             if rounds[0].is_started or length > 1:
@@ -91,7 +98,7 @@ def _outages(recording: Recording) -> Iterator[Outage]:
             if rounds[0].is_started:
                 yield Outage(False, "*", first, last, text)
             if len(recording.watched) > 1:
-                for resource in sorted(recording.watched & {plural for one in rounds for plural in one.written}):
+                for resource in sorted(recording.watched & {plural for round_ in rounds for plural in round_.written}):
                     yield Outage(False, resource, first, last, text)
 
 

@@ -145,7 +145,7 @@ class FaultSearchPlugin:
             if fixtures := _opaque_fixtures(item):
                 result.warnings[OUTLIVING] = ", ".join(filter(None, [result.warnings.get(OUTLIVING), *fixtures]))
             outcome["totals"] = {"tests": 1, "attempts": result.attempts, "failed": len(result.findings)}
-            outcome.update(skipped=dict(result.skipped), excused=result.excused, warnings=result.warnings)
+            outcome.update(skipped=summary.describe_skips(result), excused=result.excused, warnings=result.warnings)
             if result.findings:
                 replay = functools.partial(_replay_options, item)
                 raise _Found(summary.report(result, replay, item.config.get_verbosity() > 0))

@@ -106,8 +106,9 @@ class Run:
             self.excused[assertion] = _BEHIND if attempt.is_behind else _FURTHER
             return True
         view = self.view
-        # Released versions accept repeats in anything that the test calls `calls`, such as a filtered copy of a list.
-        if isinstance(view, BaselineView) and re.search(r"\bcalls\b", text) and view.differs_only_by_repeats():
+        # Without `use_defaults`, anything named `calls` may have repeats, even a filtered copy of a list.
+        names_calls = re.search(r"\bcalls\b", text) and any(tracer.controls.reads_words for tracer in self.tracers)
+        if isinstance(view, BaselineView) and names_calls and view.differs_only_by_repeats():
             view.repeated["calls"] = "named"
             return True
         self.failed[key] = assertion

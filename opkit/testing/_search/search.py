@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import collections
 import contextlib
 import copy
 import dataclasses
@@ -13,13 +12,15 @@ from collections.abc import Callable, Collection, Sequence
 
 import pytest
 
+from opkit._core.config.defaults import DECLARATION
 from opkit.testing._callers import is_user_code, location
 from opkit.testing._hooks import Hooks
-from opkit.testing._search.attempt import AHEAD, NEEDS_OPERATOR, Attempt, name_of
+from opkit.testing._search.attempt import Attempt, name_of
 from opkit.testing._search.expectations import Expectations
-from opkit.testing._search.faults import Fault, Outage, faults_of
+from opkit.testing._search.faults import Fault, faults_of
 from opkit.testing._search.recording import LookAhead, RecordingHooks, Step
 from opkit.testing._search.run import Run
+from opkit.testing._search.skips import WORD_RULES, AttemptSkipped, Rule, Skip
 from opkit.testing._search.tracer import Position, Tracer, Tracing, View
 from opkit.testing._search.views import BaselineView, RecordingView
 
@@ -31,6 +32,7 @@ _DELAY = 61
 
 _USUAL = "of repeated calls, or of logs, counts and times that a fault changes"
 _NAMED = "these lists may repeat because of their names; use opkit.testing.CallLog, or another name to find duplicates"
+_GUESSED = f"words in the data have skipped attempts, which may hide bugs; use {DECLARATION} and op.checkpoint()"
 OUTLIVING = "these fakes outlive an attempt, so they may hide bugs; create or reset them in a function-scoped fixture"
 
 
@@ -47,6 +49,8 @@ class Finding:
     problems: Sequence[str]
     details: str = ""
     """The test's own error and the timeline."""
+    suggestion: str = ""
+    """How the test can declare that this is no bug."""
 
     @property
     def cause(self) -> str:
@@ -57,23 +61,29 @@ class Finding:
         return f"{self.fault}: {self.problems[0]}"
 
 
+Outcome = Finding | Skip | None
+"""The result of an attempt. It is `None` if the attempt has passed."""
+
+
 @dataclasses.dataclass(slots=True)
 class Result:
     """Hold the outcome of a search."""
 
     attempts: int = 0
     findings: list[Finding] = dataclasses.field(default_factory=list)
-    skipped: collections.Counter[str] = dataclasses.field(default_factory=collections.Counter)
-    """The number of attempts that could not be judged, by reason."""
+    skipped: list[Skip] = dataclasses.field(default_factory=list)
+    """The attempts that could not be judged."""
     excused: dict[str, str] = dataclasses.field(default_factory=dict)
     """The failed assertions that were no findings, with the reasons."""
     warnings: dict[str, str] = dataclasses.field(default_factory=dict)
     """The things that may hide a bug, by the reason."""
 
-    def add(self, outcome: Finding | str | None) -> None:
+    def add(self, outcome: Outcome) -> None:
         """Record an attempt's finding, or the reason why it can't be judged."""
-        if isinstance(outcome, str):
-            self.skipped[outcome] += 1
+        if isinstance(outcome, Skip):
+            self.skipped.append(outcome)
+            if outcome.rule in WORD_RULES:
+                self.warnings[_GUESSED] = ""
         elif outcome is not None:
             is_known = any(finding.cause == outcome.cause for finding in self.findings)
             self.findings.append(dataclasses.replace(outcome, details="") if is_known else outcome)
@@ -145,19 +155,19 @@ class Search:
             result.attempts += 1
             try:
                 outcome = self._confirm(outcome, number, fault)
-            except NotSearched:
+            except NotSearched as reason:
                 # What the fault has leaked, as into a module-scoped fake, makes all later runs fail.
                 if is_clean and isinstance(outcome, Finding):
                     result.findings.append(outcome)
                 if not result.findings:
                     raise
-                result.skipped["a failed attempt has left state behind"] += len(faults) - result.attempts
+                result.skipped += [Skip(Rule.LEAKED_STATE, str(reason))] * (len(faults) - result.attempts)
                 result.attempts = len(faults)
                 return
             is_clean = outcome is None
             result.add(outcome)
 
-    def _confirm(self, outcome: Finding | str | None, number: int, fault: Fault) -> Finding | str | None:
+    def _confirm(self, outcome: Outcome, number: int, fault: Fault) -> Outcome:
         """Repeat an attempt that has found a new problem, and return the final outcome. Raises `NotSearched`."""
         if isinstance(outcome, Finding) and self._is_new(outcome):
             outcome = self._attempt(number, fault, repeats_finding=True)
@@ -224,13 +234,16 @@ class Search:
             self._repeat_without_faults()
         return True
 
-    def _attempt(self, number: int, fault: Fault, repeats_finding: bool = False) -> Finding | str | None:
-        """Run the test with a fault. Return a finding, the reason why it can't be judged, or `None` if it passes."""
+    def _attempt(self, number: int, fault: Fault, repeats_finding: bool = False) -> Outcome:
+        """Run the test with a fault, and again with the baseline's values if it fails."""
+        rounds = self._expectations[number].recording.rounds
+        if fault.missed_round is not None and (line := rounds[fault.missed_round].checkpoint):
+            return Skip(Rule.CHECKPOINT, line)
         make_hooks = functools.partial(Attempt, fault=fault, expectations=self._expectations[number], kept=self._kept)
         first = run = self._new_run(number, make_hooks, View())
         self._execute(first)
         if first.failed or isinstance(_outcome(first), Finding):
-            missed = (number, fault.first) if isinstance(fault, Outage) and fault.first < fault.last else None
+            missed = None if fault.missed_round is None else (number, fault.missed_round)
             run = self._new_run(number, make_hooks, BaselineView(self._baseline, missed))
             run.first = first
             run.repeats_finding = repeats_finding
@@ -251,16 +264,17 @@ class Search:
         self._result.excused |= run.excused
 
 
-def _outcome(run: Run) -> Finding | str | None:
+def _outcome(run: Run) -> Outcome:
     """Return an attempt's finding, the reason why it can't be judged, or `None` if it has passed."""
-    attempt, error = run.attempt, run.error
+    attempt = run.attempt
+    error = run.error
     if attempt is None or not attempt.has_injected:
-        return "the operator did not repeat the request"
-    if attempt.has_diverged and (error or attempt.unrecovered or attempt.comparison.wrong):
-        return AHEAD
-    if error is not None and (reason := _inconclusive(run, attempt, error)):
+        return Skip(Rule.NOT_REPEATED, _failure(error)[0] if error else "the test has ended before the fault")
+    if attempt.late_change and (error or attempt.unrecovered or attempt.comparison.wrong):
+        return Skip(Rule.AHEAD, f"it has made its next change too late ({attempt.late_change})")
+    if error is not None and (skip := _inconclusive(run, attempt, error)):
         if not attempt.unrecovered:
-            return reason
+            return skip
         error = None
     problems = attempt.unrecovered or attempt.describe(attempt.comparison.wrong)
     details = ""
@@ -270,29 +284,37 @@ def _outcome(run: Run) -> Finding | str | None:
         # A missing or extra object says more than the assertion, and that says more than a field.
         problems = [*problems, summary] if attempt.unrecovered else [summary, *problems]
     elif not attempt.unrecovered and problems:
-        paths = list(dict.fromkeys(".".join(one.path) for one in attempt.comparison.wrong))
+        paths = list(dict.fromkeys(".".join(field.path) for field in attempt.comparison.wrong))
         details = f"If such a difference is harmless, exclude it with opkit_faults(ignore={paths[:3]}).\n"
     if not problems:
         return None
-    return Finding(attempt.name, str(attempt.fault), problems, f"{details}\nTimeline:\n{attempt.timeline()}")
+    return Finding(
+        attempt.name,
+        str(attempt.fault),
+        problems,
+        f"{details}\nTimeline:\n{attempt.timeline()}",
+        attempt.suggest_checkpoint(),
+    )
 
 
-def _inconclusive(run: Run, attempt: Attempt, error: BaseException) -> str:
-    """Return the reason why a test's error says nothing about the operator, or ""."""
+def _inconclusive(run: Run, attempt: Attempt, error: BaseException) -> Skip | None:
+    """Return the reason why a test's error says nothing about the operator, if there is one."""
+    if isinstance(error, AttemptSkipped):
+        return error.skip
     if isinstance(error, pytest.skip.Exception):
-        return error.msg or "the test skips itself"
+        return Skip(Rule.OWN_SKIP, error.msg or "pytest.skip()")
     if attempt.is_behind:
-        return NEEDS_OPERATOR
+        return Skip(Rule.NEEDS_OPERATOR, _failure(error)[0])
     if attempt.comparison.is_ahead:
-        return AHEAD
+        return Skip(Rule.AHEAD, _failure(error)[0])
     if run.first is not None and run.first.error is None and error is not run.raised:
-        return "the test can't continue with the calls, logs and times of the run without faults"
-    return ""
+        return Skip(Rule.BASELINE_VALUES, _failure(error)[0])
+    return None
 
 
 def _failure(error: BaseException) -> tuple[str, str]:
     """Describe a test's error in one line, and in full."""
-    frames = [one for one in traceback.extract_tb(error.__traceback__) if is_user_code(one.filename)]
+    frames = [frame for frame in traceback.extract_tb(error.__traceback__) if is_user_code(frame.filename)]
     message = "".join(traceback.format_exception_only(error))
     first_line = message.partition("\n")[0].removeprefix("AssertionError: ")
     if not frames:

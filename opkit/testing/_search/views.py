@@ -107,7 +107,11 @@ class RecordingView(View):
         scopes: dict[object, Mapping[str, Any]] = {}
         for depth, frame in enumerate(frames_of_test()):
             scopes |= {depth: dict(frame.f_locals), frame.f_code.co_filename: frame.f_globals}
-        members = list(reachable({**scopes, "handlers": tracer.controls.code._modules()}, self._expected))
+        members = list(
+            reachable(
+                {**scopes, "handlers": tracer.controls.code._modules()}, self._expected, tracer.controls.reads_words
+            )
+        )
         harmless = {id(member.value) for member in members if member.repeats != "reported"}
         return [member for member in members if member.repeats != "reported" or id(member.value) not in harmless]
 

@@ -27,6 +27,7 @@ REPORTS = {
         "scale_down": "down while the test changes Ring kv .* and changes Ring kv .*: Pod kv-2 is never deleted",
         "transient_phase": "down while .*: ConfigMap report-started is never created",
         "last_replica": "down while .*: ConfigMap kv-2 is never created",
+        "first_generation": "down while .*: Secret books is never created",
         "delete_handler": "down while the test deletes",
         "global": "down while the test changes Route shop",
         "kopf_update": "down while the test creates Shop books .* and changes",
@@ -56,6 +57,32 @@ REPORTS = {
 }
 
 
+# Fields and values of the corpus that have nothing to do with a pause or a rejection.
+RENAMED = {
+    **dict.fromkeys(["members", "upstream", "size", "color", "revision", "retired", "keepDays"], "pause"),
+    **dict.fromkeys(["host", "readers", "registered", "history", "ready"], "fail"),
+    **dict.fromkeys(["machine", "issuer", "green", "large"], "invalid"),
+    "Done": "Paused",
+    "Complete": "Failed",
+    "api:2": "pause:3.10",
+    "gateway:2": "pause:3.10",
+}
+
+
+@pytest.fixture(params=["plain", pytest.param("renamed", marks=pytest.mark.full)])
+def corpus(request, tmp_path, monkeypatch):
+    """Return the directory of the corpus, or of a copy with the newest defaults and with misleading words."""
+    if request.param == "plain":
+        return CORPUS
+    monkeypatch.setenv("CORPUS_DEFAULTS", "1")
+    for file in CORPUS.glob("*.py"):
+        text = re.sub(rf"\b({'|'.join(RENAMED)})\b", lambda match: RENAMED[match[0]], file.read_text())
+        if re.search(r"^@(opkit|kopf)\.", text, re.MULTILINE):
+            text += '\nimport opkit\nopkit.use_defaults("0.4")\n'
+        (tmp_path / file.name).write_text(text)
+    return tmp_path
+
+
 def search(tmp_path, *arguments):
     """Run pytest with --opkit-faults. Return each test's failure message or `None`, and the output."""
     results = tmp_path / "results.xml"
@@ -82,9 +109,9 @@ def search(tmp_path, *arguments):
 
 
 @pytest.mark.parametrize("pattern", REPORTS)
-def test_each_seeded_bug_is_found_and_no_twin_fails(tmp_path, pattern):
+def test_each_seeded_bug_is_found_and_no_twin_fails(tmp_path, corpus, pattern):
     reports = list(REPORTS[pattern].items())[: None if IS_FULL else 1]
-    failures, output = search(tmp_path, *(f"{CORPUS}/cases.py::test_{pattern}_{name}" for name, _ in reports))
+    failures, output = search(tmp_path, *(f"{corpus}/cases.py::test_{pattern}_{name}" for name, _ in reports))
     assert "not searched" not in output
     for name, report in reports:
         assert re.match(report, failures[f"test_{pattern}_{name}[seeded]"] or "passed"), output
@@ -92,13 +119,13 @@ def test_each_seeded_bug_is_found_and_no_twin_fails(tmp_path, pattern):
 
 
 @pytest.mark.full
-def test_opkit_prevents_these_stale_state_bugs(tmp_path):
-    failures, output = search(tmp_path, CORPUS / "cases.py", "-k", "test_prevented")
+def test_opkit_prevents_these_stale_state_bugs(tmp_path, corpus):
+    failures, output = search(tmp_path, corpus / "cases.py", "-k", "test_prevented")
     assert list(failures.values()) == [None] * 4 and "attempts in 4 tests" in output, output
 
 
-def test_correct_operators_pass(tmp_path):
-    failures, output = search(tmp_path, CORPUS / "correct.py", "-k", "test" if IS_FULL else "random or calls or phases")
+def test_correct_operators_pass(tmp_path, corpus):
+    failures, output = search(tmp_path, corpus / "correct.py", "-k", "test" if IS_FULL else "random or calls or phases")
     assert not any(failures.values()) and f"attempts in {len(failures)} tests: 0 failed" in output, output
 
 
@@ -110,8 +137,8 @@ def test_correct_operators_pass(tmp_path):
     ],
     ids=["common", "others"],
 )
-def test_repeats_pass_and_lost_or_different_calls_are_found_in_any_style(tmp_path, selection):
-    failures, output = search(tmp_path, CORPUS / "styles.py", "-k", selection)
+def test_repeats_pass_and_lost_or_different_calls_are_found_in_any_style(tmp_path, corpus, selection):
+    failures, output = search(tmp_path, corpus / "styles.py", "-k", selection)
     found = {test for test, failure in failures.items() if failure and "--opkit-replay" in failure}
     assert found and "not searched" not in output and "outlive" not in output, output
     assert found == {test for test in failures if "correct" not in test}, output

@@ -206,6 +206,15 @@ def test_unobserved_transient_phase(event_injector, variant):
         op.drain()
 
 
+def test_unobserved_first_generation(event_injector, variant):
+    op = event_injector("unobserved_first_generation.py")
+    shop = op.add("shops", "books", spec={"color": "blue"})
+    op.drain()
+    op.modify(shop, {"spec": {"color": "green"}})
+    op.drain()
+    assert op.exists("secrets", "books")
+
+
 def test_unobserved_last_replica(event_injector, variant):
     op = event_injector("unobserved_last_replica.py")
     ring = op.add("rings", "kv", spec={"members": 2})

@@ -19,6 +19,7 @@ import pydantic
 import pytest
 import requests
 import responses
+from declarations import USES_DEFAULTS, Calls, new_registry
 from helpers import check_records
 from manifests import config_map
 
@@ -38,7 +39,7 @@ def run(event_injector, bug):
     """Return a function that creates and deletes Sites with a DNS client, and returns the injector."""
 
     def run(dns, names="a", deletes=True):
-        registry = opkit.Registry()
+        registry = new_registry()
 
         @opkit.reconcile(SITES, registry=registry)
         def reconcile(name, cluster, patch):
@@ -75,6 +76,7 @@ class Dns:
     """Record calls in a list with any name."""
 
     def __init__(self, name="calls", kind=list):
+        kind = Calls if name == "calls" else kind
         self.record = vars(self).setdefault(name, kind()).append
 
     def create(self, name):
@@ -230,8 +232,15 @@ def test_list_named_calls(run):
 
 @bugs("skipped")
 def test_filtered_copy_named_calls(run):
-    run(dns := Dns("history"))
+    run(dns := Dns("history", Calls))
     calls = [name for verb, name in dns.history if verb == "create"]
+    assert calls == ["a"]
+
+
+@pytest.mark.parametrize("bug", ["undeclared" if USES_DEFAULTS else "correct"])
+def test_a_name_declares_repeats_only_without_the_defaults(run):
+    calls = []
+    run(client(calls.append), deletes=False)
     assert calls == ["a"]
 
 
@@ -250,8 +259,11 @@ def test_counters_named_calls(run):
         fake.call_count += 1
         stats.calls[name] += 1
 
-    run(client(create), deletes=False)
-    assert (calls, fake.call_count, stats.calls) == (1, 1, {"a": 1})
+    run(client(spy := mock.Mock(wraps=create)), deletes=False)
+    if USES_DEFAULTS:
+        assert spy.call_count == 1
+    else:
+        assert (calls, fake.call_count, stats.calls) == (1, 1, {"a": 1})
 
 
 @bugs("duplicate")
@@ -299,7 +311,7 @@ def test_unittest_assertions(run):
 
 @bugs("stale")
 def test_calls_after_a_missed_state(event_injector, bug):
-    registry, disks = opkit.Registry(), Dns()
+    registry, disks = new_registry(), Dns()
 
     @opkit.reconcile(SITES, registry=registry)
     def reconcile(name, spec, patch):
@@ -325,7 +337,7 @@ def test_calls_after_a_missed_state(event_injector, bug):
 
 @bugs()
 def test_other_calls_after_a_missed_state(event_injector, bug):
-    registry, cloud, calls, sizes = opkit.Registry(), mock.Mock(), collections.Counter(), {}
+    registry, cloud, calls, sizes = new_registry(), mock.Mock(), collections.Counter(), {}
 
     @opkit.reconcile(SITES, registry=registry)
     def reconcile(name, spec):
@@ -342,12 +354,13 @@ def test_other_calls_after_a_missed_state(event_injector, bug):
     op.settle()
     cloud.create.assert_called_once_with("a", 1)
     cloud.resize.assert_called_once_with("a", 2)
-    assert calls == {"create": 1, "resize": 1}
+    if not USES_DEFAULTS:
+        assert calls == {"create": 1, "resize": 1}
 
 
 @bugs("lost")
 def test_async_mock_with_uids_and_bodies(event_injector, bug):
-    registry, cloud = opkit.Registry(), mock.AsyncMock()
+    registry, cloud = new_registry(), mock.AsyncMock()
 
     @opkit.reconcile(SITES, registry=registry)
     async def reconcile(site, uid, annotations, cluster):
@@ -365,7 +378,7 @@ def test_async_mock_with_uids_and_bodies(event_injector, bug):
 
 @bugs()
 def test_periodic_calls(event_injector, bug):
-    registry, poll = opkit.Registry(), mock.Mock()
+    registry, poll = new_registry(), mock.Mock()
 
     @opkit.reconcile(SITES, registry=registry)
     def reconcile(name, cluster):
@@ -382,7 +395,7 @@ def test_periodic_calls(event_injector, bug):
 
 @bugs("postponed")
 def test_order_of_one_handlers_calls(event_injector, bug):
-    registry, database = opkit.Registry(), mock.Mock()
+    registry, database = new_registry(), mock.Mock()
 
     @opkit.reconcile(SITES, registry=registry)
     def reconcile(cluster, patch):
@@ -405,7 +418,7 @@ def test_order_of_one_handlers_calls(event_injector, bug):
 @bugs()
 @pytest.mark.parametrize("part", ["typed", "metadata", "json"])
 def test_a_stored_object_as_an_argument(event_injector, bug, part):
-    registry, publish = opkit.Registry(), mock.Mock()
+    registry, publish = new_registry(), mock.Mock()
 
     class Spec(pydantic.BaseModel):
         size: int = 0
@@ -449,7 +462,7 @@ def check_size(op, size):
 
 @bugs("edge")
 def test_helper_that_fails_while_the_operator_is_down(event_injector, bug):
-    registry = opkit.Registry()
+    registry = new_registry()
 
     @opkit.reconcile(SITES, registry=registry)
     def reconcile(name, spec, status, cluster, patch):
