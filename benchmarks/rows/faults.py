@@ -8,8 +8,10 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import itertools
 import json
 import os
+import statistics
 import subprocess
 import sys
 import tempfile
@@ -43,13 +45,18 @@ async def measure(options: Options) -> Row:
         seconds, readings = await asyncio.to_thread(_pytest)
         row.add("opkit", "wall", "s", seconds)
         # The first runs fill caches, and import modules.
-        (first, before, threads_before), (last, after, threads) = readings[1], readings[-1]
+        first, _, threads_before = readings[1]
+        last, after, threads = readings[-1]
+        # A leak shows in each interval. A new peak of uncollected garbage, which the allocator keeps, shows in one.
+        growth = statistics.median(later[1] - earlier[1] for earlier, later in itertools.pairwise(readings[1:]))
         row.add("opkit", "memory", "MB", after / 1e6)
-        row.add("opkit", "memory growth per run", "kB", (after - before) / 1e3 / (last - first))
+        row.add("opkit", "memory growth per run", "kB", growth / 1e3 / _EVERY)
         row.add("opkit", "threads left over", "", threads - threads_before)
         seconds, _ = await asyncio.to_thread(_pytest, "--without-search")
         row.add(_PEER, "wall", "s", seconds)
-    row.notes.append(f"Memory is compared between the runs {first} and {last} of the test.")
+    row.notes.append(
+        f"Memory growth is the median over intervals of {_EVERY} runs, between the runs {first} and {last} of the test."
+    )
     return row
 
 
