@@ -14,6 +14,7 @@ from opkit.testing._cluster_edits import describe
 from opkit.testing._cluster_state import EVENT_KINDS
 from opkit.testing._convergence import check, play, state, vary_random_values
 from opkit.testing._harness import Harness
+from opkit.testing._ignored_paths import describe_unused, report_unused
 from opkit.testing._manifests import Manifests
 from opkit.testing._process import PERIODIC, RESYNCS
 from opkit.testing._references import Reference
@@ -62,9 +63,18 @@ def _versions(store: ClusterStore) -> dict[str, int]:
 
 def check_converges(op: FakeEventInjector, ignore: Collection[str]) -> None:
     """Replay the test with kills, and raise `AssertionError` unless each replay reaches the current state."""
-    wanted = op._request(lambda: state(op.store, ignore))
-    with op._code.preserving_modules():
-        check(op.history, wanted, lambda: op._for_replay(collect_garbage=op._collect_garbage), ignore)
+    ignore = [ignore] if isinstance(ignore, str) else ignore
+    seen_paths: set[str] = set()
+    read_state = functools.partial(state, ignore=ignore, seen_paths=seen_paths)
+    wanted = read_state(op)
+    try:
+        with op._code.preserving_modules():
+            check(op.history, wanted, lambda: op._for_replay(collect_garbage=op._collect_garbage), read_state)
+    except AssertionError as error:
+        for sentence in describe_unused(ignore, seen_paths):  # a misspelled path may be the cause
+            error.add_note(sentence)
+        raise
+    report_unused("check_converges", describe_unused(ignore, seen_paths), op._plan.defaults)
 
 
 def check_schema(

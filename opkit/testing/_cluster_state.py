@@ -33,7 +33,7 @@ EVENT_KINDS = frozenset({("", "events"), ("events.k8s.io", "events")})
 ACTIVITY_KINDS = EVENT_KINDS | {("coordination.k8s.io", "leases")}
 """The kinds that record an operator's activity, and are no results of it."""
 GENERATION = ("metadata", "generation")
-_GENERATE_NAME = ("metadata", "generateName")
+GENERATE_NAME = ("metadata", "generateName")
 
 _shown = reprlib.Repr()
 _shown.maxstring = _shown.maxother = 80
@@ -73,12 +73,15 @@ class Difference(NamedTuple):
         return f"{field} is {_shown.repr(self.found)} instead of {_shown.repr(self.wanted)}"
 
 
-def snapshot(store: ClusterStore, ignore: Collection[str], *, is_strict: bool = False) -> State:
+def snapshot(
+    store: ClusterStore, ignore: Collection[str], *, is_strict: bool = False, seen_paths: set[str] | None = None
+) -> State:
     """
     Return the fields of a cluster's objects, without times, UIDs and the dotted paths in `ignore`.
 
     A strict snapshot also has the order of lists, node ports, and the object that a UID or cluster IP belongs to. It
-    reads each kind in one API version, and so may call conversion webhooks.
+    reads each kind in one API version, and so may call conversion webhooks. If anything is ignored, the dotted paths
+    of all fields are added to `seen_paths`.
     """
     bodies: dict[Key, Raw] = {}
     aliases: dict[str, str] = {}
@@ -92,16 +95,22 @@ def snapshot(store: ClusterStore, ignore: Collection[str], *, is_strict: bool = 
         bodies[key].get("metadata", {}).pop("managedFields", None)
         if is_strict and kind.key == ("", "services"):
             aliases |= dict.fromkeys(bodies[key]["spec"].get("clusterIPs", ()), f"<IP of {key}>")
+    state = {
+        key: dict(_leaves(_cleaned(body, aliases, is_strict), ()))
+        for key, body in bodies.items()
+        if not is_anchor(body)
+    }
+    if ignore and seen_paths is not None:
+        seen_paths.update(".".join(path) for fields in state.values() for path in fields)
     prefixes = tuple(f"{path}." for path in ignore)
     return {
         key: {
             path: value
-            for path, value in _leaves(_cleaned(body, aliases, is_strict), ())
+            for path, value in fields.items()
             if not (_BOOKKEEPING.match(dotted := ".".join(path)) or f"{dotted}.".startswith(prefixes))
             and not _is_ignored_mark(path)
         }
-        for key, body in bodies.items()
-        if not is_anchor(body)
+        for key, fields in state.items()
     }
 
 
@@ -181,14 +190,14 @@ class RandomValues:
             left, right = map(self._grouped, states)
             for key in left.keys() & right.keys():
                 if left[key] != right[key]:
-                    self._paths[key].update(_varying(left[key], right[key]))
+                    self._paths[key].update(varying_paths(left[key], right[key]))
 
     def unmask_changes(self, before: State, after: State) -> None:
         """Stop masking the names and fields that differ between two states of the same cluster."""
         self._replaced_kinds |= {key.kind for key in self._generated & (before.keys() - after.keys())}
         groups = self._grouped(after)
         for key, objects in self._grouped(before).items():
-            self._paths[key].difference_update(_varying(objects, groups.get(key, objects)))
+            self._paths[key].difference_update(varying_paths(objects, groups.get(key, objects)))
 
     def differences(self, wanted: State, found: State) -> list[Difference]:
         """Return the differences between two states that are not random."""
@@ -212,16 +221,16 @@ class RandomValues:
         kinds = {key.kind for key in self._generated}
         groups: dict[Key, list[Fields]] = {}
         for key, fields in state.items():
-            is_generated = _GENERATE_NAME in fields or (key.kind in kinds and key not in self._stable)
+            is_generated = GENERATE_NAME in fields or (key.kind in kinds and key not in self._stable)
             if is_generated and key.kind not in self._replaced_kinds:
                 is_known = "Namespace" not in kinds or Key("Namespace", "", key.namespace) in self._stable
-                name = f"{fields.get(_GENERATE_NAME, '')}*"
+                name = f"{fields.get(GENERATE_NAME, '')}*"
                 key = key._replace(namespace=key.namespace if is_known else "", name=name)
             groups.setdefault(key, []).append(fields)
         return groups
 
 
-def _varying(one: Sequence[Fields], other: Sequence[Fields]) -> Iterator[Path]:
+def varying_paths(one: Sequence[Fields], other: Sequence[Fields]) -> Iterator[Path]:
     """Yield the paths whose values differ between two groups of objects. For a random key, yield its map."""
     left, right = ({path for fields in group for path in fields} for group in (one, other))
     for path in left & right:

@@ -55,6 +55,9 @@ class Replayable(Protocol):
     ) -> None: ...
 
 
+ReadState = Callable[[Replayable], State]
+
+
 @dataclasses.dataclass(frozen=True, slots=True)
 class Step:
     """Store one call that a test made to its `FakeEventInjector`, such as `add` or `modify`, for replay."""
@@ -175,13 +178,13 @@ def _by_name(value: Any) -> Any:
     return (value.resource, value.name, value.namespace) if isinstance(value, Handle) else value
 
 
-def state(store: ClusterStore, ignore: Collection[str]) -> State:
+def state(injector: Replayable, ignore: Collection[str], seen_paths: set[str]) -> State:
     """Return the state that a replay must reach. CRDs are left out, because a replay may guess other ones."""
-    objects = snapshot(store, ignore, is_strict=True)
+    objects = injector._request(lambda: snapshot(injector.store, ignore, is_strict=True, seen_paths=seen_paths))
     return {key: fields for key, fields in objects.items() if key.kind != "CustomResourceDefinition"}
 
 
-def check(history: History, wanted: State, fresh: Callable[[], Replayable], ignore: Collection[str] = ()) -> None:
+def check(history: History, wanted: State, fresh: Callable[[], Replayable], read_state: ReadState) -> None:
     """
     Replay a test once per step, killing the operator at that step, and compare the final `state` with `wanted`.
 
@@ -193,10 +196,10 @@ def check(history: History, wanted: State, fresh: Callable[[], Replayable], igno
     for position, step in enumerate(steps, 1):
         for moment, kill in () if step.method in _TIME else _KILLS.items():
             with fresh() as injector:
-                found = _play(injector, [*steps[:position], *kill, *steps[position:]], ignore)
+                found = _play(injector, [*steps[:position], *kill, *steps[position:]], read_state)
             if not differences(wanted, found):
                 continue
-            random_values = random_values or _learn_random_values(steps, fresh, ignore)
+            random_values = random_values or _learn_random_values(steps, fresh, read_state)
             if wrong := random_values.differences(wanted, found):
                 raise AssertionError(
                     f"the cluster ends in a different state if the operator is killed after step {position}, "
@@ -211,18 +214,18 @@ def play(injector: Replayable, steps: list[Step]) -> None:
         step.play(injector, names)
 
 
-def vary_random_values(injector: Replayable, salt: int) -> None:
+def vary_random_values(injector: Replayable, variation_seed: int) -> None:
     """Make a new injector choose other UIDs, generated names and resource versions."""
-    injector._random.seed(f"sample {salt}")
-    injector.store.version += 1000 * salt
+    injector._random.seed(f"sample {variation_seed}")
+    injector.store.version += 1000 * variation_seed
 
 
-def _play(injector: Replayable, steps: list[Step], ignore: Collection[str]) -> State:
+def _play(injector: Replayable, steps: list[Step], read_state: ReadState) -> State:
     play(injector, steps)
-    return injector._request(lambda: state(injector.store, ignore))
+    return read_state(injector)
 
 
-def _learn_random_values(steps: list[Step], fresh: Callable[[], Replayable], ignore: Collection[str]) -> RandomValues:
+def _learn_random_values(steps: list[Step], fresh: Callable[[], Replayable], read_state: ReadState) -> RandomValues:
     """
     Replay a test without kills, but with other UIDs and resource versions, and return the values that differ.
 
@@ -230,12 +233,12 @@ def _learn_random_values(steps: list[Step], fresh: Callable[[], Replayable], ign
     """
     random_values = RandomValues()
     with fresh() as injector:
-        first = _play(injector, steps, ignore)
-        restarted = _play(injector, [_KILL, steps[-1]], ignore)
-    for salt in range(1, _SAMPLES):
+        first = _play(injector, steps, read_state)
+        restarted = _play(injector, [_KILL, steps[-1]], read_state)
+    for variation_seed in range(1, _SAMPLES):
         with fresh() as injector:
-            vary_random_values(injector, salt)
-            sample = _play(injector, steps, ignore)
+            vary_random_values(injector, variation_seed)
+            sample = _play(injector, steps, read_state)
         random_values.learn([first], [sample])
         if random_values.differences(first, sample):
             return RandomValues()  # the test took another course, so masking its results could hide a bug

@@ -1,25 +1,34 @@
-"""Try one variant, or a second copy of the example, in new clusters, and return the findings."""
+"""
+Try one variant, or a second copy of the example, in new clusters, and return the findings.
+
+A variant can be turned down in two ways, and neither is a bug:
+
+- It is *denied* if the API server or a webhook does not store it.
+- It is *declined* if it is stored, but the operator does not apply it, as with `PermanentError`.
+"""
 
 from __future__ import annotations
 
 import contextlib
 import copy
 import dataclasses
-import re
 from collections.abc import Callable, Iterator
 
 from opkit._core.api.body import Raw
 from opkit.errors import ApiError, OpkitError
 from opkit.testing._cluster_state import MISSING, Difference, RandomValues, differences
 from opkit.testing._references import Handle
-from opkit.testing._schema_check.comparisons import collisions, leftovers, overwritten, replaced, stale, summary
+from opkit.testing._schema_check.advice import finding_of
+from opkit.testing._schema_check.comparisons import collisions, leftovers, overwritten, summary
+from opkit.testing._schema_check.edits import EditCheck
 from opkit.testing._schema_check.report import Finding
 from opkit.testing._schema_check.results import Problem, Result, problem_of
-from opkit.testing._schema_check.trial import DELETION_TIMEOUT, Trial
-from opkit.testing._schema_check.variants import ALL_ERRORS, NAME, Variant
+from opkit.testing._schema_check.schedule import Schedule
+from opkit.testing._schema_check.trial import DELETION_TIMEOUT, Timing, Trial
+from opkit.testing._schema_check.variants import NAME, Variant
 
-NewTrial = Callable[[bool, int], contextlib.AbstractContextManager[Trial]]
-"""Opens a quick or a thorough trial. The number selects other UIDs, times and generations."""
+NewTrial = Callable[[Timing, int], contextlib.AbstractContextManager[Trial]]
+"""Opens a trial. The number is the variation seed, which selects other UIDs, times and generations."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -31,15 +40,27 @@ class Creation:
     findings: list[Finding]
 
 
-def create(new_trial: NewTrial, is_thorough: bool, variant: Variant, salt: int = 0) -> Creation:
-    """Create and delete a variant. Raises `ApiError` if a webhook denies it."""
-    with new_trial(is_thorough, salt) as trial:
+def create(new_trial: NewTrial, timing: Timing, variant: Variant, variation_seed: int = 0) -> Creation:
+    """Create and delete a variant. Raises `ApiError` if it is denied."""
+    with new_trial(timing, variation_seed) as trial:
         before = trial.prepare()
-        handle, new = trial.create(variant.manifest, generation=1 + 10 * salt)
-        findings = [_finding(variant, "on creation", new.error)] if new.error else []
-        findings += [_finding(variant, "on deletion", problem) for problem in _deletion(trial, handle, before)]
+        handle, new = trial.create(variant.manifest, generation=1 + 10 * variation_seed)
+        findings = [finding_of(variant, "on creation", new.error)] if new.error else []
+        findings += [finding_of(variant, "on deletion", problem) for problem in _delete(trial, handle, before)]
     changes = [difference for difference in differences(before.state, new.state) if difference.key != new.key]
     return Creation(new, changes, findings)
+
+
+def learn_schedule(new_trial: NewTrial, manifest: Raw, known: Schedule) -> Schedule:
+    """Create an object and leave it alone. Return the known schedule, plus what time alone has changed."""
+    schedule = copy.deepcopy(known)
+    # The other trials report errors.
+    with contextlib.suppress(OpkitError), new_trial(Timing(is_thorough=True, schedule=known), 0) as trial:
+        trial.prepare()
+        handle, _ = trial.create(manifest)
+        schedule.learn(trial.leave_alone(handle))
+        trial.delete(handle)
+    return schedule or known
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -49,117 +70,113 @@ class Attempts:
     example: Raw
     reference: Result
     new_trial: NewTrial
-    is_thorough: bool
+    timing: Timing
     random_values: RandomValues
 
     def thorough(self, variant: Variant, samples: int) -> Attempts:
-        """Return attempts that wait for slow operators, and know which values in a variant's children are random."""
+        """Return attempts that wait for slow operators, and know a variant's schedule and random values."""
+        schedule = learn_schedule(self.new_trial, variant.manifest, self.timing.schedule)
+        timing = Timing(is_thorough=True, schedule=schedule)
         random_values = copy.deepcopy(self.random_values)
         with contextlib.suppress(OpkitError):  # `vary` reports it
-            states = [create(self.new_trial, True, variant, salt).result.state for salt in range(samples)]
+            states = [create(self.new_trial, timing, variant, seed).result.state for seed in range(samples)]
             for state in states[1:]:
                 random_values.learn(states[:1], [state])
-        return dataclasses.replace(self, is_thorough=True, random_values=random_values)
+        return dataclasses.replace(self, timing=timing, random_values=random_values)
 
-    def vary(self, variant: Variant) -> Creation:
-        """Create a variant, and edit the example into it. The findings are those of both."""
-        creation = Creation(dataclasses.replace(self.reference, refusal="denied"), [], [])
-        step = "on creation"
+    def vary(self, variant: Variant) -> tuple[Creation | None, list[Finding]]:
+        """Create a variant, and edit the example into it. Return the creation, unless denied, and the findings."""
         try:
-            with contextlib.suppress(ApiError):  # the webhook that denies it may allow the edit
-                creation = create(self.new_trial, self.is_thorough, variant)
-            step = "after an edit"
-            if variant.path != NAME and variant.value is not None:  # a merge patch can't set a null
-                with self.new_trial(self.is_thorough, 0) as trial:
-                    before = trial.prepare()
-                    handle, first = trial.create(self.example)
-                    creation.findings.extend(self._edit(trial, handle, first, variant, creation))
-                    # This also removes the object from the test's fakes, which all trials share.
-                    problems = [problem for problem in _deletion(trial, handle, before) if problem.check != "leftover"]
-                    step = "on deletion after an edit"
-                    creation.findings.extend(_finding(variant, step, problem) for problem in problems)
+            creation = create(self.new_trial, self.timing, variant)
+        except ApiError:  # the webhook that denies it may still allow the edit
+            return None, list(self._try_edit(variant, None))
         except OpkitError as error:  # such as `Endless`, or a crash of a webhook
-            creation.findings.append(_finding(variant, step, problem_of(error)))
-        return creation
+            return None, [finding_of(variant, "on creation", problem_of(error))]
+        return creation, [*creation.findings, *self._try_edit(variant, creation)]
 
-    def _edit(self, trial: Trial, handle: Handle, first: Result, variant: Variant, new: Creation) -> Iterator[Finding]:
-        """Edit the example into a variant, and undo that. If it changes Pods, repeat both with failing Pods."""
-        templates = len(trial.templates)
-        if not (edited := trial.edit(handle, self.example, variant.manifest)):
-            return
-        changes_pods = len(trial.templates) > templates
-        is_declined = self.is_declined(variant, new)
-        is_applied = not (is_declined or edited.has_failed or edited.turned_false(new.result))
-        renames = _counts_renames(variant)
-        problems = list(replaced(first, edited, self.reference.state, counts_renames=renames))
-        if error := (not new.result.error and edited.error) or (not is_declined and edited.missing):
-            problems.append(error)
-        if is_applied:
-            problems += self._stale("edit", new.result, edited, first, "unlike with a new object")
-        yield from (_finding(variant, "after an edit", problem) for problem in problems)
-
-        if not (undone := trial.edit(handle, variant.manifest, self.example)):
-            return
-        # An operator may refuse to take back an edit, such as an upgrade, but only if it has applied it.
-        is_refused = is_applied and _refuses(undone, first)
-        problems = list(replaced(edited, undone, new.result.state, counts_renames=renames)) if is_applied else []
-        if not is_refused:
-            problems += self._recovery("edit", first, undone, edited) or _stuck(undone, first)
-        yield from (_finding(variant, "after the edit is undone", problem) for problem in problems)
-
-        if is_applied and changes_pods and not is_refused and not problems:
-            yield from self._rollback(trial, handle, undone, variant)
-
-    def _rollback(self, trial: Trial, handle: Handle, before: Result, variant: Variant) -> Iterator[Finding]:
-        """Edit the example into a variant whose Pods never become ready, and undo that."""
-        failing = trial.edit(handle, self.example, variant.manifest, has_failing_pods=True)
-        if failing and (restored := trial.edit(handle, variant.manifest, self.example)):
-            problems = [failing.error] if failing.error else self._recovery("rollback", before, restored, failing)
-            step = "after undoing an edit whose Pods never become ready"
-            yield from (Finding(problem, str(variant), step) for problem in problems)
-
-    def is_declined(self, variant: Variant, new: Creation) -> bool:
-        """Return whether a new object with a variant's spec fails, is refused, or stops all work, as `paused` does."""
-        turned_false = new.result.turned_false(self.reference)
-        is_not_ready = any(condition.startswith("Ready=") for condition in turned_false)
-        if new.result.has_failed or not new.result.was_handled or is_not_ready:
+    def is_applied(self, variant: Variant, creation: Creation | None) -> bool:
+        """Return whether the operator acts on a new object with a variant's spec, so that an edit must do the same."""
+        if creation is None or creation.result.has_failed or not creation.result.was_handled:
+            return False
+        turned_false = creation.result.turned_false(self.reference)
+        if any(condition.startswith("Ready=") for condition in turned_false):
+            return False
+        if creation.changes:
             return True
-        # Without its last item, an object has no children either, but the old ones must go.
+        # A value that stops all work leaves the old children alone. But after the last item is removed, they must go.
         is_removal = variant.value in (MISSING, [], {}) and not isinstance(variant.old_value, bool)
-        return not new.changes and (bool(turned_false) or not is_removal)
+        return is_removal and not turned_false
 
-    def _recovery(self, check: str, first: Result, undone: Result, edited: Result) -> list[Problem]:
-        error = undone.error or undone.missing
-        return [error] if error else self._stale(check, first, undone, edited, "unlike before the edit")
-
-    def _stale(self, check: str, wanted: Result, found: Result, previous: Result, contrast: str) -> list[Problem]:
-        wrong = stale(wanted, found, previous, self.random_values)
-        return [Problem(check, f"{contrast}, {summary(wrong)}", wrong[0].key.kind)] if wrong else []
+    def _try_edit(self, variant: Variant, creation: Creation | None) -> Iterator[Finding]:
+        """Create the example, edit it into a variant and back, and delete it."""
+        if variant.path == NAME or variant.value is None:  # names are immutable, and a merge patch can't set a null
+            return
+        check = EditCheck(
+            example=self.example,
+            variant=variant,
+            new_example=self.reference,
+            new_variant=creation.result if creation and self.is_applied(variant, creation) else None,
+            fails_on_creation=bool(creation and creation.result.error),
+            random_values=self.random_values,
+        )
+        step = "after an edit"
+        try:
+            with self.new_trial(self.timing, 0) as trial:
+                before = trial.prepare()
+                handle, original = trial.create(self.example)
+                yield from check.run(trial, handle, original)
+                # This also removes the object from the test's fakes, which all trials share.
+                problems = _delete(trial, handle, before)
+                step = "on deletion after an edit"
+                yield from (finding_of(variant, step, problem) for problem in problems if problem.check != "leftover")
+        except OpkitError as error:
+            yield finding_of(variant, step, problem_of(error))
 
     def add_second(self, twin: Variant) -> list[Finding]:
         """Create the example and a copy with another name or namespace, and delete the copy."""
         step = "on its creation"
         found: list[str] = []
+        may_share_runs = False
         try:
-            with self.new_trial(True, 0) as trial:
-                before = trial.prepare()
-                if twin.path != NAME:
-                    trial.copy_namespace(before.key.namespace, twin.value)
-                    before = trial.prepare()
+            with self._trial_for(twin) as (trial, before):
                 first_handle, first = trial.create(self.example)
                 with contextlib.suppress(ApiError):  # a webhook allows only one
                     handle, second = trial.create(twin.manifest)
                     found += [second.error.text] if second.error else collisions(before, first, second)
+                    is_declined = second.has_failed or second.turned_false(first)
+                    may_share_runs = not is_declined and 0 < len(second.runs) <= len(first.runs)
                     if (deleted := trial.delete(handle)) and not found:
                         step = "on its deletion"
                         found += overwritten(before, first, deleted)
                 trial.delete(first_handle)
+            if may_share_runs and not found:
+                step = "on schedule"
+                found += self._shared_runs(twin, first)
         except OpkitError as error:  # such as `Endless`, if both keep overwriting a child
             found.append(problem_of(error).text)
         return [Finding(Problem("collision", summary(found), None), f"a second object, {twin}", step)] if found else []
 
+    def _shared_runs(self, twin: Variant, first: Result) -> list[str]:
+        """Create the copy alone, and describe the runs that it names as the example does. Together, they take turns."""
+        with self._trial_for(twin) as (trial, _):
+            trial.vary_uids()
+            handle, alone = trial.create(twin.manifest)
+            trial.delete(handle)
+        shared = sorted(first.runs.keys() & alone.runs.keys())
+        return [f"both objects create {key}" for key in shared if first.runs[key] != alone.runs[key]]
 
-def _deletion(trial: Trial, handle: Handle, before: Result) -> list[Problem]:
+    @contextlib.contextmanager
+    def _trial_for(self, twin: Variant) -> Iterator[tuple[Trial, Result]]:
+        """Open a thorough trial that has the copy's namespace, and yield it with its initial result."""
+        with self.new_trial(self.timing._replace(is_thorough=True), 0) as trial:
+            before = trial.prepare()
+            if twin.path != NAME:
+                trial.copy_namespace(before.key.namespace, twin.value)
+                before = trial.prepare()
+            yield trial, before
+
+
+def _delete(trial: Trial, handle: Handle, before: Result) -> list[Problem]:
     """Delete an object, and return the problems."""
     if not (deleted := trial.delete(handle)):
         return []
@@ -168,40 +185,5 @@ def _deletion(trial: Trial, handle: Handle, before: Result) -> list[Problem]:
     error = deleted.error or deleted.missing
     finalizers = ", ".join(deleted.state[deleted.key].get(("metadata", "finalizers"), ()))
     text = f"after {DELETION_TIMEOUT:g} s, the object still has the finalizers {finalizers}"
-    reason = error.text if error else deleted.refusal
+    reason = error.text if error else deleted.decline_reason
     return [Problem("deletion", f"{reason}; {text}" if reason else text, error and error.cause)]
-
-
-def _counts_renames(variant: Variant) -> bool:
-    """Return whether a renamed child is a finding. Renaming a list item, or naming another Secret, asks for that."""
-    return variant.counted_errors == ALL_ERRORS and all(isinstance(key, str) for key in variant.path)
-
-
-def _refuses(undone: Result, first: Result) -> bool:
-    """Return whether the operator declines to take back an edit, without crashing."""
-    return not undone.error and bool(undone.refusal or undone.turned_false(first))
-
-
-def _stuck(undone: Result, first: Result) -> list[Problem]:
-    """Return the conditions that stay false after an edit is undone."""
-    return [Problem("edit", f"the object keeps {text}", text) for text in undone.turned_false(first)]
-
-
-def _finding(variant: Variant, step: str, problem: Problem) -> Finding:
-    """Return a problem as a finding or a note, with the schema rule that would prevent it."""
-    if problem.check == "leftover":
-        return Finding(problem, str(variant), step)
-    if step in ("on creation", "on deletion"):
-        is_note = not re.search(variant.counted_errors, problem.text)
-        return Finding(problem, str(variant), step, variant.rule.replace("{field}", variant.field), is_note)
-    if problem.check == "crash" or len(variant.path) == 1:
-        return Finding(problem, str(variant), step)
-    field = variant.field.partition("[")[0]
-    if "can not be less than" in problem.text:
-        rule = f"let {field} only grow, as the rule `self >= oldSelf` does for a number"
-    elif MISSING in (variant.value, variant.old_value) and field == variant.field:
-        parent, _, key = field.rpartition(".")
-        rule = f"give {parent} the rule `has(self.{key}) == has(oldSelf.{key})`"
-    else:
-        rule = f"make {field} immutable with the rule `self == oldSelf`"
-    return Finding(problem, str(variant), step, rule)

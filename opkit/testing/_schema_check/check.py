@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import contextlib
+import fnmatch
+import functools
 import heapq
 import importlib.util
 import json
 import logging
 import re
+import sys
+import traceback
 import warnings
 from collections.abc import Callable, Collection, Iterator
 
@@ -18,14 +22,16 @@ from opkit._core.api.patches import merged
 from opkit._crd.type_caches import clear_type_caches
 from opkit.errors import ApiError, OpkitError
 from opkit.testing._callers import is_user_code
-from opkit.testing._cluster_state import MISSING, RandomValues
+from opkit.testing._cluster_state import MISSING, RandomValues, snapshot
 from opkit.testing._harness import Harness
+from opkit.testing._ignored_paths import describe_unused, report_unused
 from opkit.testing._manifests import Manifests, read_manifests
-from opkit.testing._schema_check.attempts import Attempts, Creation, NewTrial, create
+from opkit.testing._schema_check.attempts import Attempts, Creation, NewTrial, create, learn_schedule
 from opkit.testing._schema_check.comparisons import summary
 from opkit.testing._schema_check.report import CHECKS, Finding, causes, format_report
 from opkit.testing._schema_check.results import problem_of
-from opkit.testing._schema_check.trial import Trial, Wait
+from opkit.testing._schema_check.schedule import Schedule
+from opkit.testing._schema_check.trial import Timing, Trial, Wait
 from opkit.testing._schema_check.variants import (
     NAME,
     Path,
@@ -33,6 +39,7 @@ from opkit.testing._schema_check.variants import (
     changed,
     changes_ignored,
     declared_fields,
+    declared_paths,
     value_at,
     variants_of,
     with_own_choices,
@@ -45,6 +52,9 @@ Replay = Callable[[int], contextlib.AbstractContextManager[tuple[Harness, Wait]]
 _SAMPLES = 5
 _MAX_CHILDREN = 100
 
+# A StatefulSet's claim templates are immutable, so an operator that grows volumes leaves them as they are.
+_NOT_COMPARED = ("status", "spec.volumeClaimTemplates")
+
 
 def check_schema(replay: Replay, source: Manifests, ignore: Collection[str], allow: Collection[str], limit: int) -> str:
     """Run the check, and return the report. Raises `AssertionError` with the report if there are problems."""
@@ -55,15 +65,18 @@ def check_schema(replay: Replay, source: Manifests, ignore: Collection[str], all
     if not isinstance(limit, int) or limit < 1:
         raise ValueError(f"limit is the number of variants to try, and must be at least 1, not {limit!r}")
 
+    seen_paths: set[str] = set()
     with _logged_errors() as logged:
         with replay(0) as (op, _):
             example, schema = _read_example(op, source)
             has_only_webhooks = not (op._plan.resources or op._plan.kopf_handlers)
+            defaults = op._plan.defaults
 
         @contextlib.contextmanager
-        def new_trial(is_thorough: bool, salt: int) -> Iterator[Trial]:
-            with replay(salt) as (op, wait):
-                yield Trial(op, wait, example, logged, ignore, is_thorough=is_thorough)
+        def new_trial(timing: Timing, variation_seed: int) -> Iterator[Trial]:
+            with replay(variation_seed) as (op, wait):
+                read_state = functools.partial(snapshot, op.store, (*ignore, *_NOT_COMPARED), seen_paths=seen_paths)
+                yield Trial(op, wait, example, logged, read_state, timing)
             clear_type_caches()  # each replay defines the operator's classes again
             if op._remote_hosts:  # each variant could create something there
                 raise ValueError(
@@ -79,6 +92,8 @@ def check_schema(replay: Replay, source: Manifests, ignore: Collection[str], all
             findings += attempts.add_second(twin)
 
     findings = [finding for finding in findings if finding.problem.check not in allow]
+    unused = _describe_unused(ignore, example, schema, seen_paths)
+    remarks += unused
     if cel_rules.KEYWORD in json.dumps(schema.source) and importlib.util.find_spec("cel") is None:
         remarks.append("The CRD's CEL rules were skipped, and may reject these values; install opkit's extra `cel`.")
     if left_out:
@@ -86,9 +101,28 @@ def check_schema(replay: Replay, source: Manifests, ignore: Collection[str], all
     report = format_report(subject, len(variants), findings, remarks)
     if not all(finding.is_note for finding in findings):
         raise AssertionError(report)
+    report_unused("check_schema", unused, defaults)
     if left_out:
-        warnings.warn(f"check_schema: {remarks[-1]}", stacklevel=3)
+        _warn_in_test(f"check_schema: {remarks[-1]}")
     return report
+
+
+def _warn_in_test(message: str) -> None:
+    """Issue a warning for the test's line, however many of the injector's hooks are between."""
+    files = (frame.f_code.co_filename for frame, _ in traceback.walk_stack(sys._getframe()))
+    warnings.warn(message, stacklevel=next((level for level, file in enumerate(files, 1) if is_user_code(file)), 1))
+
+
+def _describe_unused(ignore: Collection[str], example: Raw, schema: Schema, seen_paths: set[str]) -> list[str]:
+    """Describe the ignored paths that are neither in the schema, nor in the example, nor in any compared object."""
+    declared = set(declared_paths(schema.source))
+
+    def is_own_field(path: str) -> bool:
+        without_indexes = re.sub(r"\.\d+", "", path)
+        is_declared = any(fnmatch.fnmatchcase(without_indexes, pattern) for pattern in declared)
+        return is_declared or changes_ignored(example, {}, [path])
+
+    return describe_unused([path for path in ignore if not is_own_field(path)], seen_paths | declared)
 
 
 def _read_example(op: Harness, source: Manifests) -> tuple[Raw, Schema]:
@@ -128,8 +162,11 @@ def _read_example(op: Harness, source: Manifests) -> tuple[Raw, Schema]:
 
 def _try_example(new_trial: NewTrial, example: Raw, subject: str, has_only_webhooks: bool) -> tuple[Attempts, Creation]:
     """Create the example twice, to learn what the variants are compared with. Raises an error if it does not work."""
+    schedule = Schedule()
     try:
-        first = create(new_trial, True, Variant(example))
+        first = create(new_trial, Timing(is_thorough=True, schedule=schedule), Variant(example))
+        if first.result.has_timers and (schedule := learn_schedule(new_trial, example, schedule)):
+            first = create(new_trial, Timing(is_thorough=True, schedule=schedule), Variant(example))
     except ApiError as error:
         raise ValueError(f"the example is invalid, so nothing can be checked: {error}") from None
     except OpkitError as error:
@@ -141,20 +178,23 @@ def _try_example(new_trial: NewTrial, example: Raw, subject: str, has_only_webho
     if not result.was_handled and not has_only_webhooks:
         raise ValueError("no handler was called for the example; check its values, its namespace and the filters")
     status, reason = result.conditions.get("Ready", (None, None))
-    refusal = result.missing.text if result.missing else result.refusal
-    if refusal := refusal or (f"Ready=False ({reason})" if status == "False" and not first.changes else ""):
+    decline_reason = result.missing.text if result.missing else result.decline_reason
+    if decline_reason := decline_reason or (
+        f"Ready=False ({reason})" if status == "False" and not first.changes else ""
+    ):
         fix = "Before the check, create the objects and mocks that it needs"
-        raise ValueError(f"the operator declines the example, so nothing can be checked: {refusal}. {fix}")
+        raise ValueError(f"the operator declines the example, so nothing can be checked: {decline_reason}. {fix}")
 
-    quick = create(new_trial, False, Variant(example), salt=1)
+    quick = create(new_trial, Timing(is_thorough=False, schedule=schedule), Variant(example), variation_seed=1)
     outcomes = [
-        (len(run.result.state), run.result.conditions, run.result.refusal, len(run.findings)) for run in (first, quick)
+        (len(run.result.state), run.result.conditions, run.result.decline_reason, len(run.findings))
+        for run in (first, quick)
     ]
     is_slow = outcomes[0] != outcomes[1]
     random_values = RandomValues()
     if not is_slow:
         random_values.learn([result.state], [quick.result.state])
-    return Attempts(example, result, new_trial, is_slow, random_values), first
+    return Attempts(example, result, new_trial, Timing(is_thorough=is_slow, schedule=schedule), random_values), first
 
 
 def _choose_variants(
@@ -192,14 +232,14 @@ def _try_variants(attempts: Attempts, variants: list[Variant], allow: set[str], 
         if variant.path in counting_fields and type(variant.value) is int and variant.value > _MAX_CHILDREN:
             remarks.append(f"{variant} was not tried, because that field changes the number of children.")
             continue
-        tried = attempts.vary(variant)
-        if len(tried.result.state) > len(attempts.reference.state):
+        creation, found = attempts.vary(variant)
+        if creation and len(creation.result.state) > len(attempts.reference.state):
             counting_fields.add(variant.path)
-        if checks := {check for check, _ in causes(tried.findings) - causes(findings)} - allow:
-            tried = attempts.thorough(variant, _SAMPLES if checks & {"edit", "rollback"} else 0).vary(variant)
-        if not tried.findings and attempts.reference.was_handled and attempts.is_declined(variant, tried):
+        if checks := {check for check, _ in causes(found) - causes(findings)} - allow:
+            creation, found = attempts.thorough(variant, _SAMPLES if checks & {"edit", "rollback"} else 0).vary(variant)
+        if not found and attempts.reference.was_handled and not attempts.is_applied(variant, creation):
             declined.append(variant)
-        findings += tried.findings
+        findings += found
     if declined:
         remarks.append(f"Not compared, because the operator declined them or wrote nothing: {summary(declined)}.")
     return findings

@@ -12,8 +12,10 @@ from opkit._core.api import quantities
 from opkit._core.api.marks import KEEP_ANNOTATION
 from opkit.testing._cluster_state import MISSING, Difference, Fields, Key, Path, RandomValues, State, differences
 from opkit.testing._schema_check.results import Problem, Result
+from opkit.testing._schema_check.schedule import NEXT_RUN
 
 _CLAIM = "PersistentVolumeClaim"
+_PERIOD_TOLERANCE = 1.4  # polling and jitter delay a run
 _DIGEST = re.compile(r"\$.+\$|\{[A-Z0-9]+\}|[0-9a-f]{32}")
 
 
@@ -25,6 +27,8 @@ def stale(wanted: Result, found: Result, previous: Result, random_values: Random
         key, path, wanted_value, found_value = difference
         if key == found.key or (key.kind == "Job" and "*" in key.name):  # generated names can't be paired
             return True
+        if not path and NEXT_RUN in key.name:
+            return found.may_lack_runs
         if not path:
             return wanted_value is MISSING and _is_kept(key, state[key])
         if path[-1] == "imagePullPolicy":  # the server's default depends on the first image
@@ -40,6 +44,15 @@ def stale(wanted: Result, found: Result, previous: Result, random_values: Random
     if any(key == found.key and path[:1] != ("metadata",) for key, path, *_ in found_differences):
         return []  # a webhook has given the two objects different specs
     return [difference for difference in found_differences if not is_expected(difference)]
+
+
+def stale_periods(wanted: Result, found: Result, previous: Result) -> Iterator[tuple[str, str]]:
+    """Yield each kind that keeps its period after an edit (`previous` to `found`), with a description."""
+    for kind, period in found.periods.items():
+        wanted_period = wanted.periods.get(kind, period)
+        shorter, longer = sorted((period, wanted_period))
+        if period == previous.periods.get(kind) and longer > shorter * _PERIOD_TOLERANCE:
+            yield kind, f"a {kind} is written every {period} s instead of every {wanted_period} s"
 
 
 def replaced(before: Result, after: Result, other_run: State, *, counts_renames: bool) -> Iterator[Problem]:
@@ -91,8 +104,16 @@ def collisions(before: Result, first: Result, second: Result) -> Iterator[str]:
 
 def overwritten(before: Result, first: Result, later: Result) -> Iterator[str]:
     """Yield what the first object had written, and `later` lacks. Additions to a shared object are fine."""
-    for key, path, wanted, found in differences(first.state, later.state):
-        is_written = wanted is not MISSING and before.state.get(key, {}).get(path, MISSING) != wanted
+    # Runs and rotating fields can only be compared at the same virtual time.
+    immediate = differences(first.full_state, later.immediate_state) if later.immediate_state else []
+    lasting = [
+        difference
+        for difference in differences(first.state, later.state)
+        if difference not in immediate
+        and not (NEXT_RUN in difference.key.name and (difference.path or later.may_lack_runs))
+    ]
+    for key, path, wanted, found in immediate + lasting:
+        is_written = wanted is not MISSING and before.full_state.get(key, {}).get(path, MISSING) != wanted
         if key == first.key or not is_written or path == ("metadata", "generation"):
             continue
         if found is MISSING or not _words(key, path, wanted) <= _words(key, path, found):
@@ -103,8 +124,8 @@ def leftovers(before: Result, deleted: Result) -> list[Problem]:
     """Return a problem for the objects and fields that appeared with an object, and outlast its deletion."""
     left = [
         (key, path)
-        for key, path, wanted, _ in differences(before.state, deleted.state)
-        if wanted is MISSING and not _is_kept(key, deleted.state[key])
+        for key, path, wanted, _ in differences(before.full_state, deleted.full_state)
+        if wanted is MISSING and not _is_kept(key, deleted.full_state[key])
     ]
     names = [f"{'.'.join(path)} of {key}" if path else key for key, path in left]
     return [Problem("leftover", f"the cluster still has {summary(names)}", key.kind) for key, _ in left[:1]]

@@ -1,4 +1,4 @@
-"""Describe what an operator did after one change, and tell its bugs from its refusals."""
+"""Describe what an operator did after one change, and tell whether it has failed or has declined the change."""
 
 from __future__ import annotations
 
@@ -30,20 +30,32 @@ class Result:
 
     key: Key
     state: State
+    """The objects, without what depends on the time. See `Schedule.comparable`."""
+    full_state: State
+    """The objects with their rotating fields and all scheduled runs."""
+    immediate_state: State | None
+    """For an operator with a schedule, the full state after a creation, before any time had passed."""
+    runs: State
+    """The scheduled runs that started after the change."""
+    periods: Mapping[str, int]
+    """The seconds between the scheduled changes of each kind, if they could be measured."""
+    may_lack_runs: bool
+    """Whether the operator may have missed scheduled runs, because the check skips some of its polls."""
+    has_timers: bool
     volumes: Mapping[Key, str]
     """The UID of each PersistentVolumeClaim."""
     conditions: Mapping[str, tuple[object, object]]
     """The status and reason of each condition of the object."""
     was_handled: bool
     error: Problem | None
-    refusal: str
+    decline_reason: str
     """Why the operator declined the object, if it did."""
     missing: Problem | None
-    """A lasting 404, which is a refusal if a new object gets it too."""
+    """A lasting 404, which declines the spec if a new object gets it too."""
 
     @property
     def has_failed(self) -> bool:
-        return bool(self.error or self.refusal or self.missing)
+        return bool(self.error or self.decline_reason or self.missing)
 
     def turned_false(self, reference: Result) -> list[str]:
         """Return the false conditions that are true in `reference`, and `Ready` unless it is false for that reason."""
@@ -58,36 +70,36 @@ class Result:
 
 def judge(calls: Sequence[Call], logged: Sequence[BaseException]) -> tuple[Problem | None, str, Problem | None]:
     """
-    Return the first bug, refusal and missing object in these handler calls.
+    Return the first bug, reason for declining, and missing object in these handler calls.
 
-    A crash always counts, but a refusal or a failed request only if no retry succeeded. `logged` has the exceptions of
-    functions that have no calls of their own, such as filters and kopf's subhandlers.
+    A crash always counts, but the others only if no retry succeeded. `logged` has the exceptions of functions
+    that have no calls of their own, such as filters and kopf's subhandlers.
     """
     ended = [call for call in calls if call.outcome in ("success", "failure", "throttled")]
-    raised = [call.error for call in ended if call.error is not None and not _is_refused(call)]
+    raised = [call.error for call in ended if call.error is not None and not _returned_failure(call)]
     last = {(call.controller, call.handler, call.uid): call for call in ended}.values()
-    lasting = list(_parts([call.error for call in last if call.error is not None and not _is_refused(call)]))
+    lasting = list(_parts([call.error for call in last if call.error is not None and not _returned_failure(call)]))
     bugs = map(problem_of, _bugs(raised, lasting, logged))
     missing = (problem_of(error) for error in lasting if _status(error) == 404)
-    return next(bugs, None), _first_refusal(last, lasting), next(missing, None)
+    return next(bugs, None), _decline_reason(last, lasting), next(missing, None)
 
 
-def _is_refused(call: Call) -> bool:
+def _returned_failure(call: Call) -> bool:
     """Return whether the handler returned `opkit.failure(...)`."""
     return call.result is not None and not call.result.ok
 
 
-def _first_refusal(last: Iterable[Call], lasting: Sequence[BaseException]) -> str:
-    refusals = [call.result.message for call in last if call.result is not None and not call.result.ok]
-    refusals += [describe(error) for error in lasting if _is_refusal(error)]
-    return next(iter(refusals), "")
+def _decline_reason(last: Iterable[Call], lasting: Sequence[BaseException]) -> str:
+    reasons = [call.result.message for call in last if call.result is not None and not call.result.ok]
+    reasons += [describe(error) for error in lasting if _is_deliberate(error)]
+    return next(iter(reasons), "")
 
 
 def _bugs(
     raised: Sequence[BaseException], lasting: Sequence[BaseException], logged: Sequence[BaseException]
 ) -> list[BaseException]:
     """Return the crashes, and then the rejected requests."""
-    crashes = [error for error in _parts([*raised, *logged]) if not _is_refusal(error) and not _status(error)]
+    crashes = [error for error in _parts([*raised, *logged]) if not _is_deliberate(error) and not _status(error)]
     rejections = [error for error in lasting if _status(error) not in (0, 404)]
     rejections += [error for error in _parts(logged) if _status(error) in (400, 422)]
     return crashes + rejections
@@ -111,7 +123,7 @@ def _parts(errors: Sequence[BaseException]) -> Iterator[BaseException]:
         yield from _parts(error.exceptions) if isinstance(error, BaseExceptionGroup) else [error]
 
 
-def _is_refusal(error: BaseException) -> bool:
+def _is_deliberate(error: BaseException) -> bool:
     return is_temporary(error) or is_permanent(error) or isinstance(error, InvalidObject)
 
 

@@ -3,18 +3,21 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 import json
-from collections.abc import Callable, Collection, Iterator
-from typing import Any
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any, NamedTuple
 
 from opkit._core.api import conditions
 from opkit._core.api.body import Raw
 from opkit._core.api.patches import merged
 from opkit.errors import ApiError
-from opkit.testing._cluster_state import ACTIVITY_KINDS, Key, snapshot
+from opkit.testing._cluster_state import ACTIVITY_KINDS, Key, State
 from opkit.testing._harness import Harness
 from opkit.testing._references import Handle
 from opkit.testing._schema_check.results import Result, judge
+from opkit.testing._schema_check.schedule import Schedule, Tick, owners_of
+from opkit.testing._schema_check.ticks import next_timer, uids_of, watch_ticks
 from opkit.testing._statuses import READY
 
 Wait = Callable[[float, bool], bool]
@@ -26,9 +29,22 @@ DELETION_TIMEOUT = 3600.0
 # Some operators poll forever, or replace each Job that completes.
 _QUICK_POLLS = 10
 _MAX_STEPS = 2000
+_MAX_SCHEDULER_STEPS = 150
+_THOROUGH_POLLS = 70  # enough for an hourly schedule with a poll each minute
 
-# A StatefulSet's claim templates are immutable, so an operator that grows volumes leaves them as they are.
-_NOT_COMPARED = ("status", "spec.volumeClaimTemplates")
+# The first tick after an edit may still follow the old period.
+_TICKS_PER_CHANGE = 3
+# A schedule is learned for as long as the five changes of a trial can take.
+_LEARNING_TICKS = 5 * _TICKS_PER_CHANGE
+_LEARNING_TIME = 5 * TIMEOUT
+_MAX_TICKS = 60
+
+
+class Timing(NamedTuple):
+    """Say how long a trial waits after each change."""
+
+    is_thorough: bool
+    schedule: Schedule
 
 
 class Trial:
@@ -36,7 +52,7 @@ class Trial:
     Make changes in one cluster, and return the `Result` of each.
 
     A thorough trial gives the operator `TIMEOUT` seconds after each change. A quick one continues as soon as the
-    operator is idle, or has polled a few times.
+    operator is idle, or has polled a few times. If the operator has a schedule, both then wait for its next ticks.
     """
 
     def __init__(
@@ -45,16 +61,19 @@ class Trial:
         wait: Wait,
         example: Raw,
         logged: list[BaseException],
-        ignore: Collection[str],
-        *,
-        is_thorough: bool,
+        read_state: Callable[[], State],
+        timing: Timing,
     ) -> None:
         self._op = op
         self._wait = wait
         self._example = example
         self._logged = logged
-        self._ignore = (*ignore, *_NOT_COMPARED)
-        self._is_thorough = is_thorough
+        self._read_state = read_state
+        self._is_thorough = timing.is_thorough
+        self._schedule = timing.schedule
+        self._run_shapes = set(timing.schedule.run_shapes)
+        self._siblings: set[Key] = set()
+        """The test's own objects of the example's kind."""
         self._known_failures: set[str] = set()
         self._failing_templates: set[str] = set()
         self.templates: set[str] = set()
@@ -71,6 +90,7 @@ class Trial:
         handle = Handle(endpoint.resource(), *place, record.uid if record else "")
         if record:
             self.delete(handle)
+        self._siblings = {key for key in uids_of(op) if key.kind == self._example["kind"]}
         self._known_failures = {call.uid for call in op.calls() if call.error is not None}
         return self._result(handle, len(op.calls()))
 
@@ -84,8 +104,9 @@ class Trial:
             record = op.store.get(endpoint, handle.name, handle.namespace)
             body = merged(record.body(), {"metadata": {"generation": generation}})
             op.store.overwrite([(endpoint.kind.key, body, record.stored_as)])
+        immediate_state = self._react()
         self._run()
-        return handle, self._result(handle, first_call)
+        return handle, self._result(handle, first_call, self._follow_schedule(), immediate_state)
 
     def edit(self, handle: Handle, old: Raw, new: Raw, *, has_failing_pods: bool = False) -> Result | None:
         """Change an object, unless the server rejects that. With `has_failing_pods`, new Pod templates never work."""
@@ -96,7 +117,7 @@ class Trial:
         except ApiError:
             return None
         self._run(working_templates=working)
-        return self._result(handle, first_call)
+        return self._result(handle, first_call, self._follow_schedule())
 
     def delete(self, handle: Handle) -> Result | None:
         """Delete an object, unless a webhook denies that."""
@@ -109,7 +130,21 @@ class Trial:
         self._run()
         if self._is_thorough and self._op.exists(handle):
             self._run(DELETION_TIMEOUT - TIMEOUT)
-        return self._result(handle, first_call)
+        return self._result(handle, first_call, self._follow_schedule())
+
+    def leave_alone(self, handle: Handle) -> list[Tick]:
+        """Let time pass, and return the operator's ticks. Return none if they end, because that is no schedule."""
+        deadline = self._op.now + _LEARNING_TIME
+        ticks = []
+        for tick in self._ticks():
+            ticks.append(tick)
+            if len(ticks) == _MAX_TICKS or (len(ticks) >= _LEARNING_TICKS and tick.time >= deadline):
+                return [] if self._rewrites_secrets(handle) else ticks
+        return []
+
+    def vary_uids(self) -> None:
+        """Choose other UIDs and generated names from now on than other trials do, but keep their times."""
+        self._op._random.seed("other UIDs")
 
     def copy_namespace(self, source: str, target: str) -> None:
         """Copy a namespace with the objects that the test has put there, as far as the server allows."""
@@ -123,13 +158,66 @@ class Trial:
                         name = target if is_source else record.name
                         self._op.add({**body, "metadata": {**meta, "name": name, "namespace": target}})
 
+    def _react(self) -> State | None:
+        """Let an operator with a schedule react to a change without advancing the time, and return the state."""
+        if not self._schedule:
+            return None
+        self._run(timeout=0)
+        return self._own_state()
+
+    def _follow_schedule(self) -> list[Tick]:
+        """Wait until each scheduled change has recurred a few times, and return the ticks."""
+        ticks: list[Tick] = []
+        if self._schedule and any(
+            key.kind == self._example["kind"] for key in uids_of(self._op).keys() - self._siblings
+        ):
+            for tick in itertools.islice(self._ticks(), _MAX_TICKS):
+                ticks.append(tick)
+                times = self._schedule.times_by_kind(ticks)
+                if all(len(times[kind]) >= _TICKS_PER_CHANGE for kind in self._schedule.recurring_kinds):
+                    break
+        self._run_shapes |= self._schedule.shapes_of_runs(ticks)
+        return ticks
+
+    def _ticks(self) -> Iterator[Tick]:
+        def step() -> bool:
+            version = self._op.store.version
+            has_acted = self._wait(self._op.now + TIMEOUT, False)
+            if self._op.store.version != version:
+                self._run(timeout=0)
+            return has_acted
+
+        def read_children() -> State:
+            return {key: fields for key, fields in self._own_state().items() if key.kind != self._example["kind"]}
+
+        polls = _THOROUGH_POLLS if self._is_thorough and self._schedule.is_exact else _QUICK_POLLS
+        return watch_ticks(self._op, step, read_children, polls)
+
+    def _rewrites_secrets(self, handle: Handle) -> bool:
+        """Return whether any reconcile changes a Secret. With a requeue, that bug would look like a rotation."""
+        before = self._own_state()
+        process = self._op._processes()[0]
+        if any(served.resource.select([handle.resource]) for served in self._op._plan.resources):
+            process.loop.call_soon(process.operator.trigger, tuple(handle.resource), handle.name, handle.namespace)
+            self._run(timeout=0)
+        return any(key.kind == "Secret" and before.get(key) != fields for key, fields in self._own_state().items())
+
+    def _own_state(self) -> State:
+        """Return the state without the example's siblings and their children, which follow their own schedules."""
+        siblings = {(key.name, key.kind) for key in self._siblings}
+        return {
+            key: fields
+            for key, fields in self._read_state().items()
+            if key not in self._siblings and siblings.isdisjoint(owners_of(fields).items())
+        }
+
     def _run(self, timeout: float = TIMEOUT, working_templates: set[str] | None = None) -> None:
         """Run the operator, and make its workloads ready, unless their Pods fail."""
         op = self._op
         deadline = op.now + timeout
         polls = 0
         seen = None
-        for _ in range(_MAX_STEPS):
+        for _ in range(_MAX_SCHEDULER_STEPS if self._schedule else _MAX_STEPS):
             has_acted = self._wait(deadline, not self._is_thorough)
             version = op.store.version
             for handle, template in self._workloads() if version != seen else ():
@@ -147,33 +235,43 @@ class Trial:
                 return
 
     def _workloads(self) -> Iterator[tuple[Handle, str]]:
-        """Yield each object that can become ready, and its Pod template as text, if it has one."""
+        """Yield each object that can become ready, and its Pod template as text, unless it is a scheduled run."""
         for kind, record in list(self._op.store.all_records()):
             if (kind.group, kind.kind) in READY:
                 spec = record.body()["spec"]
                 template = spec if kind.kind == "Pod" else spec.get("template")
-                text = json.dumps([record.name, template], sort_keys=True) if template else ""
+                is_rolled_out = template and kind.kind not in self._schedule.run_paths
+                text = json.dumps([record.name, template], sort_keys=True) if is_rolled_out else ""
                 yield Handle(kind.preferred.resource(), record.name, record.namespace, record.uid), text
 
-    def _result(self, handle: Handle, first_call: int) -> Result:
+    def _result(
+        self, handle: Handle, first_call: int, ticks: Sequence[Tick] = (), immediate_state: State | None = None
+    ) -> Result:
         op = self._op
         calls = [call for call in op.calls()[first_call:] if call.uid not in self._known_failures]
         raised = {id(call.error) for call in op.calls()}
-        error, refusal, missing = judge(calls, [error for error in self._logged if id(error) not in raised])
+        error, decline_reason, missing = judge(calls, [error for error in self._logged if id(error) not in raised])
         self._logged.clear()
         stored = conditions.stored(op.get(handle)) if op.exists(handle) else None
+        schedule = self._schedule
+        full_state = self._own_state() if schedule else self._read_state()
+        state = schedule.comparable(full_state, ticks, self._run_shapes) if schedule else full_state
         return Result(
             key=Key(handle.resource.kind, handle.namespace or "", handle.name, handle.resource.group),
-            state=snapshot(op.store, self._ignore),
+            state=state,
+            full_state=full_state,
+            immediate_state=immediate_state,
+            runs={key: fields for tick in ticks for key, fields in tick.created.items()},
+            periods=schedule.periods(ticks),
+            may_lack_runs=not schedule.is_exact,
+            has_timers=next_timer(op) is not None,
             volumes={
-                Key(kind.kind, record.namespace, record.name): record.uid
-                for kind, record in op.store.all_records()
-                if kind.key == ("", "persistentvolumeclaims")
+                key: uid for key, uid in uids_of(op).items() if key.kind == "PersistentVolumeClaim" and key in state
             },
             conditions={item["type"]: (item.get("status"), item.get("reason")) for item in stored or ()},
             was_handled=any(call.uid == handle.uid for call in calls),
             error=error,
-            refusal=refusal,
+            decline_reason=decline_reason,
             missing=missing,
         )
 

@@ -64,6 +64,17 @@ def declared_fields(schema: Raw) -> Raw:
     return {key: properties[key] for key in properties if key not in ("apiVersion", "kind", "metadata", "status")}
 
 
+def declared_paths(schema: Raw, prefix: str = "") -> Iterator[str]:
+    """Yield the dotted path of each field in a schema, without list indexes, and with `*` for the keys of a map."""
+    if items := schema.get("items"):
+        yield from declared_paths(items, prefix)
+    values = schema.get("additionalProperties")
+    fields = {"*": values} if isinstance(values, dict) else schema.get("properties") or {}
+    for key, below in fields.items():
+        yield prefix + key
+        yield from declared_paths(below, f"{prefix}{key}.")
+
+
 def variants_of(example: Raw, schema: Raw, is_valid: Callable[[Raw], bool]) -> Iterator[Variant]:
     """Yield the variants of a defaulted example. Some are invalid, and of equal ones the first has the best name."""
     yield from _names(example, is_valid)

@@ -1,6 +1,7 @@
 """Build the CRD, the example and the children of the operators that `check_schema` is tested with."""
 
 import base64
+import re
 
 import opkit
 
@@ -47,10 +48,14 @@ def shop(**spec):
     return {"apiVersion": "example.com/v1", "kind": "Shop", "metadata": {"name": "first"}, "spec": spec}
 
 
-def start(event_injector, spec, reconcile, *, finalizer=None, validate=None, options=None, **crd_options):
+def start(
+    event_injector, spec, reconcile, *, finalizer=None, validate=None, options=None, defaults=None, **crd_options
+):
     """Return an injector for these handlers, with a CRD that has this schema for its spec."""
     registry = opkit.Registry()
     opkit.reconcile(SHOPS, owns=OWNS, registry=registry, **options or {})(reconcile)
+    if defaults:
+        opkit.use_defaults(defaults, registry)
     if finalizer:
         opkit.finalizer(SHOPS, registry=registry)(finalizer)
     if validate:
@@ -58,6 +63,16 @@ def start(event_injector, spec, reconcile, *, finalizer=None, validate=None, opt
     op = event_injector(registry)
     op.apply(crd(spec, **crd_options))
     return op
+
+
+def failed_checks(op, example):
+    """Return the names of the checks that fail."""
+    try:
+        op.check_schema(example)
+    except AssertionError as error:
+        print(error)
+        return re.findall(r"^\d+\. .* \[(\w+)]$", str(error), re.MULTILINE)
+    return []
 
 
 def child(api_version, kind, name, **body):

@@ -1,0 +1,34 @@
+"""Report the paths in a check's `ignore` that match nothing, which are usually misspelled."""
+
+from __future__ import annotations
+
+import difflib
+import itertools
+import logging
+from collections.abc import Iterable, Sequence
+
+from opkit._core.config.defaults import DECLARATION, Defaults
+
+logger = logging.getLogger("opkit.testing")
+
+
+def describe_unused(ignore: Iterable[str], known_paths: Iterable[str]) -> list[str]:
+    """Return a sentence for each dotted path in `ignore` that is neither a known path nor a parent of one."""
+    valid = {parent for path in known_paths for parent in itertools.accumulate(path.split("."), "{}.{}".format)}
+    sentences = []
+    for path in sorted(set(ignore) - valid):
+        nearest = difflib.get_close_matches(path, valid, n=1, cutoff=0)
+        hint = f" The nearest path is {nearest[0]!r}." if nearest else ""
+        sentences.append(f"The path {path!r} in ignore matches no field; correct or remove it.{hint}")
+    return sentences
+
+
+def report_unused(check: str, sentences: Sequence[str], defaults: Defaults) -> None:
+    """Raise `ValueError` with the result of `describe_unused`, or only log it if the operator's defaults allow that."""
+    if not sentences:
+        return
+    message = f"{check}: {' '.join(sentences)}"
+    if not defaults.allows_unused_ignore:
+        raise ValueError(message)
+    # A Python warning would fail a test that runs with `-W error`.
+    logger.warning("%s With %s, this is an error.", message, DECLARATION)
