@@ -168,24 +168,24 @@ def cluster_scoped(make):
     return make(fields("on", on=FLAG), reconcile, scope="Cluster"), shop(on=True)
 
 
-@pytest.mark.parametrize(
-    "case",
-    [
-        paused,
-        refusals,
-        volume_that_only_grows,
-        job_for_each_generation,
-        default_pull_policy,
-        autoscaler,
-        optional_password_with_a_hash,
-        password_for_each_item,
-        slow_rollout,
-        slow_deletion,
-        embedded_types,
-        name_and_port_chosen_in_the_spec,
-        cluster_scoped,
-    ],
-)
+CASES = [
+    paused,
+    refusals,
+    volume_that_only_grows,
+    job_for_each_generation,
+    default_pull_policy,
+    autoscaler,
+    optional_password_with_a_hash,
+    password_for_each_item,
+    slow_rollout,
+    slow_deletion,
+    embedded_types,
+    name_and_port_chosen_in_the_spec,
+    cluster_scoped,
+]
+
+
+@pytest.mark.parametrize("case", CASES)
 @pytest.mark.full(keep=3)
 def test_passes(event_injector, case):
     op, example = case(partial(start, event_injector))
