@@ -6,24 +6,53 @@ import contextlib
 import datetime
 import functools
 from collections.abc import Callable, Collection, Iterator
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from opkit._apiserver.store import ClusterStore
+from opkit._core.reconcile.triggers import Trigger
+from opkit._registry.plan.plan import Plan
 from opkit._runtime.observers.observer import Write
 from opkit.testing._cluster_edits import describe
 from opkit.testing._cluster_state import EVENT_KINDS
-from opkit.testing._convergence import check, play, state, vary_random_values
+from opkit.testing._convergence import History, Replayable, check, play, state, vary_random_values
 from opkit.testing._harness import Harness
 from opkit.testing._ignored_paths import describe_unused, report_unused
 from opkit.testing._manifests import Manifests
-from opkit.testing._process import PERIODIC, RESYNCS
+from opkit.testing._process import PERIODIC, RESYNCS, Process
+from opkit.testing._recorder import Recorder
 from opkit.testing._references import Reference
+from opkit.testing._sources import HandlerModules
+from opkit.testing._virtual_time import VirtualLoop
 
-if TYPE_CHECKING:
-    from opkit.testing._injector import FakeEventInjector
+
+class Checkable(Replayable, Protocol):
+    """Describe what the checks use of the injector, whose module imports this one."""
+
+    history: History
+    _code: HandlerModules
+    _collect_garbage: bool
+    _loop: VirtualLoop
+    _plan: Plan
+    _process: Process | None
+    _recorder: Recorder
+    _start: datetime.datetime
+
+    def trigger(self, ref: Reference) -> bool: ...
+
+    def settle(self, within: float, *, allow_requeues: bool) -> None: ...
+
+    def _for_replay(self, *, collect_garbage: bool) -> Checkable: ...
+
+    def _is_busy(self, ignoring: frozenset[Trigger]) -> bool: ...
+
+    def _running(self) -> contextlib.AbstractContextManager[Process]: ...
+
+    def _run_while(self, condition: Callable[[], bool], deadline: float) -> None: ...
+
+    def _wait_until_idle(self, within: float, ignoring: frozenset[Trigger]) -> bool: ...
 
 
-def check_idempotent(op: FakeEventInjector, ref: Reference) -> None:
+def check_idempotent(op: Checkable, ref: Reference) -> None:
     """Reconcile an object of an idle operator again, and raise `AssertionError` if anything changes."""
     is_periodic = op._is_busy(RESYNCS)
     before = len(op._recorder.writes)
@@ -61,7 +90,7 @@ def _versions(store: ClusterStore) -> dict[str, int]:
     return {record.uid: 0 if kind.key in EVENT_KINDS else record.version for kind, record in store.all_records()}
 
 
-def check_converges(op: FakeEventInjector, ignore: Collection[str]) -> None:
+def check_converges(op: Checkable, ignore: Collection[str]) -> None:
     """Replay the test with kills, and raise `AssertionError` unless each replay reaches the current state."""
     ignore = [ignore] if isinstance(ignore, str) else ignore
     seen_paths: set[str] = set()
@@ -77,9 +106,7 @@ def check_converges(op: FakeEventInjector, ignore: Collection[str]) -> None:
     report_unused("check_converges", describe_unused(ignore, seen_paths), op._plan.defaults)
 
 
-def check_schema(
-    op: FakeEventInjector, example: Manifests, ignore: Collection[str], allow: Collection[str], limit: int
-) -> str:
+def check_schema(op: Checkable, example: Manifests, ignore: Collection[str], allow: Collection[str], limit: int) -> str:
     """Try the variants of an example in replays of the test, and return the report."""
     from opkit.testing._schema_check.check import check_schema as run_check
 
@@ -90,13 +117,14 @@ def check_schema(
                 vary_random_values(injector, variation_seed)
                 injector._start += datetime.timedelta(hours=25 * variation_seed, seconds=61 * variation_seed)
             play(injector, op.history.steps)
+            assert isinstance(injector, Harness)
             yield injector, functools.partial(_run_until_activity, injector)
 
     with op._code.preserving_modules():
         return run_check(replay, example, ignore, allow, limit)
 
 
-def _run_until_activity(op: FakeEventInjector, deadline: float, ends_when_idle: bool) -> bool:
+def _run_until_activity(op: Checkable, deadline: float, ends_when_idle: bool) -> bool:
     """Run the operator until it calls a handler or the cluster changes, and return whether that happened."""
     before = (op.store.version, len(op._recorder.calls))
 
