@@ -31,8 +31,16 @@ def renamed(case, replacement):
     return namespace[case.__name__]
 
 
-@pytest.mark.parametrize("replacement", [r"\1", "pause", "fail", "invalid", r"\1pausefailinvalid"])
-@pytest.mark.parametrize(("case", "arguments", "checks"), CASES)
+def replacements_for(case):
+    """Return the replacement that changes nothing, and others if the case has free words."""
+    has_free_words = _FREE_WORDS.search(inspect.getsource(case))
+    return [r"\1", "pause", "fail", "invalid", r"\1pausefailinvalid"] if has_free_words else [r"\1"]
+
+
+@pytest.mark.parametrize(
+    ("case", "arguments", "checks", "replacement"),
+    [(case, *rest, replacement) for case, *rest in CASES for replacement in replacements_for(case)],
+)
 @pytest.mark.full(keep=2)
 def test_the_verdict_stays(event_injector, case, arguments, checks, replacement):
     op, example = renamed(case, replacement)(functools.partial(start, event_injector, defaults="0.4"), *arguments)
