@@ -15,7 +15,7 @@ from typing import Protocol
 
 from opkit._core.api.body import Raw, metadata, reference
 from opkit._core.api.patches import is_safe_to_resend, would_change
-from opkit._core.api.protocol import PatchType
+from opkit._core.api.protocol import PatchType, is_optional_request
 from opkit._core.api.resource import Resource
 from opkit._runtime.writer.writer import ObjectGone, Writer
 from opkit.errors import Conflict, Forbidden, NotFound
@@ -63,6 +63,7 @@ class Delivery:
         raise Conflict(f"the status of {reference(response)} can't be written while its CRD is changing")
 
     async def _patch_after_404(self, patch: Raw | Sequence[Raw], type: PatchType) -> Raw:
+        token = is_optional_request.set(True)
         try:
             return await self._send(patch, type=type)
         except Forbidden:
@@ -71,6 +72,8 @@ class Delivery:
                 with contextlib.suppress(Forbidden):
                     await self._get()
             raise
+        finally:
+            is_optional_request.reset(token)
 
     async def patch_object(self, patch: Raw | Sequence[Raw], type: PatchType = "merge") -> Raw:
         """Send a patch to the object itself, and its status to a subresource that was just added."""
