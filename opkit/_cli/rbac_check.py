@@ -11,11 +11,10 @@ from pathlib import Path
 import click
 
 from opkit._cli.connection_options import chosen_cluster
-from opkit._cli.deployment_options.table import OPTIONS
 from opkit._cli.loading import load_online
 from opkit._cli.manifests.image import BuildContext
 from opkit._cli.manifests.installation import Installation
-from opkit._cli.manifests.options.command_line import installation_options, known_kinds
+from opkit._cli.manifests.options.command_line import RBAC_OPTIONS, installation_options, known_kinds
 from opkit._cli.manifests.options.project import with_project_defaults
 from opkit._cli.manifests.rules import RoleScope, Rule, plural_warnings, rules_for, scope_warnings
 from opkit._cli.output import echo
@@ -38,7 +37,7 @@ def _with_defaults(context: click.Context, argument: click.Parameter, paths: tup
 
 @click.command("rbac-check")
 @click.argument("paths", nargs=-1, is_eager=True, callback=_with_defaults)
-@installation_options(load_online, [option for option in OPTIONS if option.affects_rbac])
+@installation_options(load_online, RBAC_OPTIONS)
 @click.option("--kubeconfig", metavar="FILE", help="The kubeconfig to use instead of KUBECONFIG.")
 @click.option("--context", metavar="NAME", help="The kubeconfig context to use instead of the current one.")
 def rbac_check(

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from opkit.testing._conformance.backends import QueueBackendConformance
     from opkit.testing._conformance.queues import QueueConformance
     from opkit.testing._embedded import EmbeddedCluster
-    from opkit.testing._failures import NotSettled, WebhookFailed
+    from opkit.testing._failures import MissingPermission, NotSettled, WebhookFailed
     from opkit.testing._injector import FakeEventInjector
     from opkit.testing._kube import KubeServer, KubeServerError
     from opkit.testing._observations import Filtered, Scheduled
@@ -35,6 +35,7 @@ __all__ = [
     "KubeServer",
     "KubeServerError",
     "Lease",
+    "MissingPermission",
     "NotSettled",
     "Overlap",
     "QueueBackendConformance",
@@ -58,6 +59,7 @@ _MODULES = {
     "KubeServer": "_kube",
     "KubeServerError": "_kube",
     "Lease": "_replicas.leases",
+    "MissingPermission": "_failures",
     "NotSettled": "_failures",
     "Overlap": "_replicas.group",
     "QueueBackendConformance": "_conformance.backends",

@@ -10,9 +10,19 @@ from collections.abc import Collection
 from types import FrameType
 
 from opkit._registry.loader.errors import LIBRARIES, OURS
+from opkit._registry.plan.parts import Handler
 
 waiting_frame: contextvars.ContextVar[FrameType | None] = contextvars.ContextVar("opkit_waiting_frame", default=None)
 """The innermost frame of the handler's thread that waits for the current task."""
+
+current_handler: contextvars.ContextVar[Handler | None] = contextvars.ContextVar("opkit_handler", default=None)
+"""The handler that is running, or that has started the current task."""
+
+
+def handler_line() -> str:
+    """Return the innermost line of user code, or in a task without any the line of its handler, or ""."""
+    handler = current_handler.get()
+    return caller() or (location(handler.file, handler.line) if handler is not None else "")
 
 
 def caller(preferred: Collection[str] = ()) -> str:

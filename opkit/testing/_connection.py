@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping, Sequence
+import builtins
+import contextlib
+from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from opkit._apiserver.cluster import NOTHING_SENT, Sent, SimulatedCluster
@@ -11,14 +13,18 @@ from opkit._apiserver.faults import Fault
 from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.store import ClusterStore
 from opkit._apiserver.webhooks.exchange import Exchange
+from opkit._core.api.body import Raw
+from opkit._core.api.protocol import Batch, WatchScope
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._runtime.observers.observer import Write
 from opkit.errors import ApiError
 from opkit.testing._guesses import PlaceholderCrds
+from opkit.testing._request_attributes import Attributes, of_call, selected_name
 from opkit.testing._usage import REQUESTS
 
 if TYPE_CHECKING:
     from opkit.testing._http.messages import Response
+    from opkit.testing._rbac.authorizer import Authorizer
 
 T = TypeVar("T")
 
@@ -27,6 +33,9 @@ class ProcessConnection(SimulatedCluster):
     """Act as one simulated operator process's client of the simulated API server, until that process is killed."""
 
     is_cut = False
+
+    authorizer: Authorizer | None = None
+    """The check of `production_rbac`, if the test has that option."""
 
     pending_watches = 0
     """The number of watch requests that are still awaiting their response."""
@@ -55,6 +64,57 @@ class ProcessConnection(SimulatedCluster):
     async def resolve(self, selector: ResourceSelector) -> Resource:
         self.learn(selector)
         return await super().resolve(selector)
+
+    def authorize_now(self, request: Attributes | None, body: object = None) -> None:
+        """Raise `Forbidden` if RBAC denies a request. Discovery has no attributes, and needs no permission."""
+        if self.authorizer is not None and request is not None:
+            self.check()
+            self.authorizer.check(request, body)
+
+    async def authorize(self, request: Attributes | None, body: object = None) -> None:
+        """Raise `Forbidden` if RBAC denies a request, after yielding to the event loop as any response does."""
+        try:
+            self.authorize_now(request, body)
+        except ApiError:
+            await asyncio.sleep(0)
+            raise
+
+    async def list(
+        self,
+        resource: Resource,
+        namespace: str | None = None,
+        label_selector: str | None = None,
+        field_selector: str | None = None,
+    ) -> builtins.list[Raw]:
+        await self.authorize(of_call("list", resource, None, namespace, selected_name(field_selector)))
+        return await super().list(resource, namespace, label_selector, field_selector)
+
+    def watch(self, scope: WatchScope, **options: Any) -> AsyncGenerator[Batch, None]:
+        batches = super().watch(scope, **options)
+        return batches if self.authorizer is None else self._authorized_watch(scope, batches)
+
+    async def _authorized_watch(
+        self, scope: WatchScope, batches: AsyncGenerator[Batch, None]
+    ) -> AsyncGenerator[Batch, None]:
+        name = selected_name(scope.field_selector)
+        async with contextlib.aclosing(batches):
+            for verb in ("list", "watch"):
+                await self.authorize(of_call(verb, scope.resource, None, scope.namespace, name))
+            async for batch in batches:
+                yield batch
+
+    async def _send(
+        self,
+        verb: str,
+        resource: Resource,
+        subresource: str | None,
+        request: Callable[[Endpoint], T],
+        sent: Sent,
+        status: Callable[[], int] = lambda: 200,
+    ) -> T:
+        if self.authorizer is not None and verb != "list":  # only `list` has the field selector
+            await self.authorize(of_call(verb, resource, subresource, sent.namespace, sent.name), sent.body)
+        return await super()._send(verb, resource, subresource, request, sent, status)
 
     async def request(
         self,

@@ -53,6 +53,31 @@ class WebhookFailed(OpkitError):
     """
 
 
+class MissingPermission(OpkitError):
+    """
+    Report requests that the generated RBAC rules don't allow, with the `@opkit.rbac` lines to add.
+
+    ```python
+    import pytest
+
+    from opkit.testing import MissingPermission
+
+
+    def test_cannot_read_secrets(event_injector):
+        registry = opkit.Registry()
+
+        @opkit.reconcile("widgets.v1.example.com", registry=registry)
+        async def reconcile(cluster):
+            await cluster.get("secrets", "password")
+
+        op = event_injector(registry, production_rbac=True)
+        op.add("widgets", "a")
+        with pytest.raises(MissingPermission, match="get secrets"):
+            op.drain()
+    ```
+    """
+
+
 class LeftRunning(OpkitError):
     """Report tasks that a handler started and that were still running after the operator stopped."""
 

@@ -9,6 +9,7 @@ from typing import Any, TypeVar
 from opkit._registry.plan.parts import Handler
 from opkit._runtime.handlers.invoker import Invoker
 from opkit._runtime.handlers.run import Run, Source
+from opkit.testing._callers import current_handler
 
 T = TypeVar("T")
 
@@ -52,7 +53,12 @@ class _GatedInvoker(Invoker):
                 await gate.wait()
             finally:
                 self._runs.discard(source)
-        return await super().call(handler, source, timeout)
+        previous = current_handler.get()
+        current_handler.set(handler)
+        try:
+            return await super().call(handler, source, timeout)
+        finally:
+            current_handler.set(previous)  # a token would be invalid if an abandoned call is garbage-collected
 
     async def call_hosted(self, name: str, call: Callable[[], Awaitable[T]]) -> T:
         # kopf's ID of a field handler is `function/field`.

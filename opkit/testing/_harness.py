@@ -10,13 +10,14 @@ import functools
 import random
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from types import TracebackType
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from opkit._apiserver.store import ClusterStore
 from opkit._apiserver.webhooks.exchange import Call, Exchange, Outcome
 from opkit._core.api import namespace_patterns
 from opkit._core.config.settings import Settings
 from opkit._registry.plan.simulated_webhooks import registration
+from opkit.errors import OpkitError
 from opkit.testing._convergence import History
 from opkit.testing._crds import define
 from opkit.testing._failures import verify
@@ -30,6 +31,9 @@ from opkit.testing._sources import HandlerModules, Handlers, Paths, locate
 from opkit.testing._virtual_time import VirtualLoop, in_handler_thread, no_real_sleep
 from opkit.testing._wall_clock import START
 from opkit.testing._webhooks import WebhookControls, WebhookTransport
+
+if TYPE_CHECKING:
+    from opkit.testing._rbac.authorizer import Authorizer
 
 T = TypeVar("T")
 
@@ -61,6 +65,7 @@ class Harness(Records, abc.ABC):
         collect_garbage: bool,
         crds: Paths,
         production_pruning: bool,
+        production_rbac: bool,
         installation: str | None,
         now: Callable[[], float],
     ) -> None:
@@ -98,9 +103,23 @@ class Harness(Records, abc.ABC):
             super().__init__(store, self._plan, Recorder(now))
             define(store, self._plan, self._crds, self._code.folders, named_resources(self._plan))
             self._guesses.define_missing()
+            self._authorizer = self._enable_rbac() if production_rbac else None
             self._transport = WebhookTransport(self)
             if self._plan.has_webhooks:
-                store.webhooks.install(registration(self._plan, namespace_patterns.split(namespaces)), self._transport)
+                served = namespace_patterns.split(self._namespaces)
+                store.webhooks.install(registration(self._plan, served), self._transport)
+
+    def _enable_rbac(self) -> Authorizer:
+        """Limit the operator to the namespaces of its generated roles, and return their authorizer."""
+        # Imported lazily, because they load much of `opkit generate`.
+        from opkit.testing._rbac.authorizer import Authorizer
+        from opkit.testing._rbac.roles import GeneratedRoles
+
+        roles = GeneratedRoles(self._plan, self.store, self._code.folders, self._namespaces)
+        self._namespaces = roles.namespaces
+        authorizer = Authorizer(roles, self.store)
+        authorizer.check_completed(self._code.redirect.import_requests)
+        return authorizer
 
     @property
     def webhooks(self) -> WebhookControls:
@@ -216,6 +235,7 @@ class Harness(Records, abc.ABC):
             leftovers = self._stop()
         finally:
             self._release()
+        self._raise_denials()
         unraised = [error for error in self._task_errors if error not in self._raised]
         verify([*unraised, *self._take_errors()], leftovers)
 
@@ -248,10 +268,22 @@ class Harness(Records, abc.ABC):
             self._code.activated(self._running_process),
             self._kopf(),
         ):
-            yield
+            try:
+                yield
+            except OpkitError:  # such as `NotSettled`, which a denied request can cause
+                self._raise_denials()
+                raise
         self._raise_errors()
 
+    def _raise_denials(self) -> None:
+        """Raise `MissingPermission` if RBAC has denied a request, in place of the errors that may follow from it."""
+        if self._authorizer is not None and (failure := self._authorizer.take_failure()) is not None:
+            errors = self._take_errors()
+            self._raised += [*errors, *self._task_errors]
+            raise failure from next(iter(errors), None)
+
     def _raise_errors(self) -> None:
+        self._raise_denials()
         verify(self._take_errors(), ())
 
     def _take_errors(self) -> list[BaseException]:

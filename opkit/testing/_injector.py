@@ -63,6 +63,7 @@ class FakeEventInjector(Harness):
     - `collect_garbage`: whether objects are deleted with their owners and namespaces.
     - `crds`: one or more files or directories with CRDs, such as a Helm chart. They win over those beside the handlers.
     - `production_pruning`: whether `cluster.sync` allows for another operator with the default name, as in a cluster.
+    - `production_rbac`: whether a request that the generated RBAC rules don't allow raises `MissingPermission`.
     - `installation`: the operator's value of `OPKIT_INSTALLATION`. It implies `production_pruning`.
 
     ```python
@@ -86,6 +87,7 @@ class FakeEventInjector(Harness):
         collect_garbage: bool = True,
         crds: Paths = None,
         production_pruning: bool = False,
+        production_rbac: bool = False,
         installation: str | None = None,
     ) -> None:
         self._process: Process | None = None
@@ -102,6 +104,7 @@ class FakeEventInjector(Harness):
             collect_garbage=collect_garbage,
             crds=crds,
             production_pruning=production_pruning,
+            production_rbac=production_rbac,
             installation=installation,
             now=lambda: 0.0 if loop is None else loop.time(),
         )
@@ -182,6 +185,7 @@ class FakeEventInjector(Harness):
             production_pruning=self._production_pruning,
             installation=self._current_installation,
         )
+        process.cluster.authorizer = self._authorizer
         process.on_exit_for_restart(lambda: self._loop.interrupt(self._start_again))
         return process
 
@@ -473,6 +477,7 @@ class FakeEventInjector(Harness):
             collect_garbage=collect_garbage,
             crds=self._crds,
             production_pruning=self._production_pruning,
+            production_rbac=self._authorizer is not None,
             installation=self._initial_installation,
         )
         injector._owns_code = False

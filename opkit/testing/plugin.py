@@ -14,6 +14,7 @@ Provide opkit's pytest fixtures and options. Everything else is imported only wh
 
     opkit_crds = PATH ...       an ini option: CRD files and directories for all event_injector and replicas tests
     opkit_production_pruning    an ini option: if true, those tests prune children as in a cluster
+    opkit_production_rbac       an ini option: if true, those tests fail on a request that the generated RBAC denies
 """
 
 from __future__ import annotations
@@ -84,6 +85,12 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         type="bool",
         default=False,
         help="the default of production_pruning for the event_injector and replicas fixtures",
+    )
+    parser.addini(
+        "opkit_production_rbac",
+        type="bool",
+        default=False,
+        help="the default of production_rbac for the event_injector and replicas fixtures",
     )
 
 
@@ -226,6 +233,7 @@ def _factory(request: pytest.FixtureRequest, kind: Callable[..., T]) -> Iterator
     def make(handlers: Any, *args: Any, **options: Any) -> T:
         options.setdefault("seed", seed)
         options.setdefault("production_pruning", request.config.getini("opkit_production_pruning"))
+        options.setdefault("production_rbac", request.config.getini("opkit_production_rbac"))
         options["crds"] = [*locate(options.get("crds"), [request.path.parent]), *request.config.getini("opkit_crds")]
         code = HandlerModules.of(handlers, beside=[request.path.parent], start=options.get("start"))
         one = kind(code, *args, **options)

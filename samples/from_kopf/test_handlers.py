@@ -14,7 +14,8 @@ A_WHILE = 61
 
 @pytest.fixture(params=["kopf_handlers.py", "half_migrated.py", "handlers.py"])
 def op(request, event_injector):
-    op = event_injector(HERE / request.param, crds=HERE / "deploy")
+    permissions = [] if request.param == "handlers.py" else [HERE / "permissions.py"]
+    op = event_injector([HERE / request.param, *permissions], crds=HERE / "deploy")
     op.add("configmaps", "hosts")
     return op
 

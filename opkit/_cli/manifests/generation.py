@@ -124,12 +124,7 @@ class Generation:
         return self._rules(installation)[0]
 
     def _rules(self, installation: Installation) -> tuple[_Rules, _Rules]:
-        """Return the operator's RBAC rules, and those of them that only `--observed` asks for."""
-        rules = rules_for(self.plan, installation, self.usage, self.kinds)
-        if self.usage is None or not self.plan.kopf_handlers:
-            return rules, {}
-        recorded = from_record.recorded_rules(self.plan, installation, self.kinds, self.usage, rules)
-        return from_record.merged(installation, rules, recorded), recorded
+        return from_record.granted_rules(self.plan, installation, self.kinds, self.usage)
 
 
 def _value_checks_note(changes: Sequence[str]) -> str:

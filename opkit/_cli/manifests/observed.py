@@ -6,12 +6,23 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from opkit._cli.manifests.installation import Installation
 from opkit._cli.manifests.kinds import Kinds
-from opkit._cli.manifests.rules import RoleScope, Rule, Rules, permitted_resource, rbac_call
+from opkit._cli.manifests.rules import RoleScope, Rule, Rules, permitted_resource, rbac_call, rules_for
 from opkit._cli.manifests.usage import Usage
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.resource_names import rbac_name
 
 RulesByScope = Mapping[RoleScope, Sequence[Rule]]
+
+
+def granted_rules(
+    plan: Plan, installation: Installation, kinds: Kinds, usage: Usage | None
+) -> tuple[dict[RoleScope, list[Rule]], dict[RoleScope, list[Rule]]]:
+    """Return the operator's RBAC rules, and those of them that only `--observed` asks for."""
+    rules = rules_for(plan, installation, usage, kinds)
+    if usage is None or not plan.kopf_handlers:
+        return rules, {}
+    recorded = recorded_rules(plan, installation, kinds, usage, rules)
+    return merged(installation, rules, recorded), recorded
 
 
 def recorded_rules(

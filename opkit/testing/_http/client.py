@@ -9,7 +9,7 @@ import urllib.parse
 from collections.abc import AsyncGenerator, Callable, Mapping
 from typing import Any, Protocol, TypeVar
 
-from opkit._apiserver.cluster import Sent
+from opkit._apiserver.cluster import NOTHING_SENT, Sent
 from opkit._apiserver.http import queries, views
 from opkit._apiserver.http.routes import Route
 from opkit._apiserver.kinds.kind import Endpoint
@@ -24,6 +24,7 @@ from opkit._runtime.observers.observer import Write
 from opkit.errors import ApiError, Unreachable
 from opkit.testing._http.messages import Request, Response, respond
 from opkit.testing._http.timeouts import response_timeout
+from opkit.testing._request_attributes import Attributes
 
 T = TypeVar("T")
 
@@ -38,6 +39,10 @@ class Connection(Protocol):
     on_write: Callable[[Write], None]
 
     def check(self) -> None: ...
+
+    async def authorize(self, request: Attributes | None, body: object = None) -> None: ...
+
+    def authorize_now(self, request: Attributes | None, body: object = None) -> None: ...
 
     def learn(self, selector: ResourceSelector) -> None: ...
 
@@ -87,7 +92,9 @@ async def send(connection: Connection, request: Request, timeout: float | None =
     token = response_timeout.set(max(timeout or 0, REQUEST_TIMEOUT))
     try:
         async with asyncio.timeout_at(deadline):
-            if (route := exchange.begin()) is None:
+            route = exchange.begin()
+            await connection.authorize(request.attributes, exchange.sent.body)
+            if route is None:
                 return await connection.discover(lambda: respond(connection.store, request))
             verb = request.verb(route)
             if verb == "watch":
@@ -108,7 +115,9 @@ def send_now(connection: Connection, request: Request) -> Response:
     """Send a request for a caller that blocks the event loop. Raises `OSError` if there is no response."""
     exchange = _Exchange(connection, request)
     try:
-        if (route := exchange.begin()) is None:
+        route = exchange.begin()
+        connection.authorize_now(request.attributes, exchange.sent.body)
+        if route is None:
             return respond(connection.store, request)
         verb = request.verb(route)
         if verb == "watch":
@@ -128,7 +137,7 @@ class _Exchange:
     """Carry one request to the simulated API server, and keep its response."""
 
     response: Response
-    sent: Sent
+    sent = NOTHING_SENT
 
     def __init__(self, connection: Connection, request: Request) -> None:
         self._connection = connection

@@ -20,7 +20,8 @@ from opkit._apiserver.http.server import ApiServer
 from opkit._apiserver.store import ClusterStore
 from opkit._apiserver.wakeup import Wakeup
 from opkit.errors import ApiError
-from opkit.testing._usage import HTTP_VERBS, REQUESTS
+from opkit.testing._request_attributes import HTTP_VERBS, of_url
+from opkit.testing._usage import REQUESTS
 
 _TOKEN = "simulated"
 
@@ -48,7 +49,11 @@ class Request:
         self.content_length = len(self.body)
         self.is_apply = "apply-patch" in self.headers.get("Content-Type", "")
         self._is_watch = queries.parse_boolean(self.query.get("watch"))
-        REQUESTS.note_http(self.method, self.segments, is_watch=self._is_watch, is_apply=self.is_apply)
+        self.attributes = of_url(
+            self.method, self.segments, self.query.get("fieldSelector"), is_watch=self._is_watch, is_apply=self.is_apply
+        )
+        if self.attributes is not None:
+            REQUESTS.add(self.attributes)
 
     @property
     def content(self) -> Self:

@@ -17,7 +17,9 @@ import yaml
 
 from opkit._apiserver.store import ClusterStore
 from opkit._core.timing.clock import time_of_day
+from opkit.testing._callers import caller
 from opkit.testing._developer import KUBECONFIG
+from opkit.testing._request_attributes import Attributes
 from opkit.testing._virtual_time import in_handler_thread
 
 if TYPE_CHECKING:
@@ -55,6 +57,8 @@ class Destination:
     """A function that returns the running process, or `None` while the handlers are imported."""
     store: ClusterStore | None = None
     """The cluster that the handlers read while they are imported again. The first import sees an empty one."""
+    import_requests: dict[Attributes, str] = dataclasses.field(default_factory=dict)
+    """The requests that were sent during an import, each with its source line."""
 
     def takes(self, url: str) -> bool:
         """Return whether a request for this URL goes to the simulated cluster."""
@@ -72,7 +76,7 @@ class Destination:
 
         request, process = messages.Request(method, url, headers, body), self.process()
         if process is None:
-            return _during_import(request, self.store), bytes
+            return _during_import(request, self), bytes
         if not in_handler_thread():
             with _one_at_a_time:
                 return client.send_now(process.cluster, request), bytes
@@ -95,7 +99,7 @@ class Destination:
             with _one_at_a_time:
                 request = messages.Request(method, url, headers, body)
                 if process is None:
-                    return _during_import(request, self.store)
+                    return _during_import(request, self)
                 return client.send_now(process.cluster, request)
         return await client.send(process.cluster, messages.Request(method, url, headers, body), timeout)
 
@@ -136,10 +140,13 @@ def no_connections(url: object) -> None:
         )
 
 
-def _during_import(request: Request, store: ClusterStore | None) -> Response:
+def _during_import(request: Request, destination: Destination) -> Response:
     """Respond to a request that is sent before the operator runs. An empty cluster suffices for discovery."""
     from opkit.testing._http.messages import respond
 
+    if request.attributes is not None:
+        destination.import_requests[request.attributes] = caller()
+    store = destination.store
     if store is None:
         store = ClusterStore(time_of_day, random.Random(0))
     if (route := request.route(store)) is not None and (verb := request.verb(route)) not in ("get", "list"):

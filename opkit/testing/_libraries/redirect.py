@@ -18,6 +18,7 @@ from typing import Any, NamedTuple
 from opkit._registry.loader.import_hook import patching_modules
 from opkit.testing._developer import KUBECONFIG, current_kubeconfig
 from opkit.testing._libraries.destination import SERVER, Destination, Process, delivering, no_connections
+from opkit.testing._request_attributes import Attributes
 
 _SIMULATED_KUBECONFIG = str(Path(__file__).with_name("kubeconfig.yaml"))
 
@@ -37,6 +38,8 @@ class Redirect:
     def __init__(self, takes_all: bool = False) -> None:
         self.takes_all = takes_all
         """Whether to also redirect clients that the handlers or the test have pointed at a server of their choice."""
+        self.import_requests: dict[Attributes, str] = {}
+        """The requests that the handlers have sent during their import, before their RBAC rules were known."""
         self._defaults: dict[type, _Default] = {}
         self._patches: _Patches | None = None
 
@@ -62,7 +65,8 @@ class Redirect:
             yield
             return
         with contextlib.ExitStack() as stack:
-            stack.enter_context(delivering(Destination(self.takes_all, process or (lambda: None))))
+            destination = Destination(self.takes_all, process or (lambda: None), import_requests=self.import_requests)
+            stack.enter_context(delivering(destination))
             stack.callback(setattr, self, "_patches", None)
             self._patches = _Patches(stack, self.takes_all, self._defaults)
             yield

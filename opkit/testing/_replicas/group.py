@@ -261,6 +261,7 @@ class ReplicaGroup(Harness):
         collect_garbage: bool = True,
         crds: Paths = None,
         production_pruning: bool = False,
+        production_rbac: bool = False,
         installation: str | None = None,
     ) -> None:
         self._timeline = timeline = Timeline()
@@ -274,6 +275,7 @@ class ReplicaGroup(Harness):
             collect_garbage=collect_garbage,
             crds=crds,
             production_pruning=production_pruning,
+            production_rbac=production_rbac,
             installation=installation,
             now=lambda: timeline.now,
         )
@@ -323,6 +325,7 @@ class ReplicaGroup(Harness):
             production_pruning=self._production_pruning,
             installation=self._initial_installation if replica._installation is None else replica._installation,
         )
+        process.cluster.authorizer = self._authorizer
         for method in ("gain_lead", "lose_lead") if self._elects else ():
             setattr(process.operator, method, functools.partial(self._set_leadership_manually, replica, method))
         return process

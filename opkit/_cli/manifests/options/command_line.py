@@ -23,7 +23,7 @@ from opkit._cli.manifests.image import BuildContext
 from opkit._cli.manifests.installation import Certificates, Installation
 from opkit._cli.manifests.kinds import Kinds, kinds_in_files
 from opkit._cli.manifests.opkit_source import OpkitSource
-from opkit._cli.manifests.options.project import is_from_project
+from opkit._cli.manifests.options.project import is_from_project, with_project_defaults
 from opkit._cli.manifests.supplied_crds import check_supplied_crds
 from opkit._core.api import namespace_patterns
 from opkit._core.config.settings import LeaderElectionMode, Settings
@@ -34,8 +34,11 @@ from opkit._registry.plan.crd_ownership import unreconciled_crds
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.resource_names import singular_of
 from opkit._registry.registry import Registry
+from opkit.errors import OpkitError
 
 Load = Callable[[Sequence[str], Sequence[str]], Registry]
+
+RBAC_OPTIONS = [option for option in table.OPTIONS if option.affects_rbac]
 
 crds_option = click.option(
     "--crds",
@@ -74,15 +77,42 @@ def _with_installation(load: Load, records: Sequence[Option], function: Callable
                 settings.ignore_kopf_handlers = True
                 plan = registry.compile(settings)
                 source = dataclasses.replace(source, handlers=(*source.handlers, *ignoring))
-            installation = _installation(plan, source, given | {table.WATCH_NAMESPACE: served})
+            installation = _installation(plan, source.handlers, given | {table.WATCH_NAMESPACE: served})
             return function(plan=plan, source=source, installation=installation, **options)
 
     return wrapper
 
 
-def _installation(plan: Plan, source: BuildContext, given: dict[Option, Any]) -> Installation:
+@click.command()
+@click.argument("paths", nargs=-1, is_eager=True, callback=with_project_defaults)
+@flags(RBAC_OPTIONS)
+@click.option("--observed")
+def _rbac_parser(**_options: Any) -> None:
+    """Parse the options that change the RBAC rules."""
+
+
+def project_installation(plan: Plan, folders: Sequence[Path]) -> tuple[Installation, str | None]:
+    """
+    Return the installation and the `--observed` file from which `opkit generate` derives RBAC rules without options.
+
+    `folders` contain the handlers. Raises `OpkitError` if their project's `[tool.opkit]` is invalid.
+    """
+    try:
+        with _rbac_parser.make_context("generate", ["--", *map(str, folders)]) as context:
+            given = {record: context.params[record.name] for record in RBAC_OPTIONS}
+            served = _watched_namespaces(given[table.WATCH_NAMESPACE], clusterwide=given[table.ALL_NAMESPACES])
+            name = given[table.NAME] or _default_name(plan) or "operator"
+            installation = _installation(plan, (), given | {table.WATCH_NAMESPACE: served, table.NAME: name})
+            return installation, context.params["observed"]
+    except click.ClickException as error:
+        raise OpkitError(f"can't derive the RBAC rules from [tool.opkit]: {error.format_message()}") from None
+
+
+def _installation(plan: Plan, handlers: tuple[str, ...], given: dict[Option, Any]) -> Installation:
     """Return the installation for the given options, with the defaults that depend on others. Raises `UsageError`."""
     name = given[table.NAME] or _default_name(plan)
+    if name is None:
+        raise click.UsageError("no handler names a resource after which the operator could be named; pass --name")
     mode = _election_mode(given[table.LEADER_ELECTION], given[table.LEASE])
     has_only_webhooks = plan.has_webhooks and not plan.resources and not plan.kopf_handlers
     if has_only_webhooks and mode not in (None, LeaderElectionMode.NONE):
@@ -107,7 +137,7 @@ def _installation(plan: Plan, source: BuildContext, given: dict[Option, Any]) ->
         name=name,
         namespace=values[table.OPERATOR_NAMESPACE],
         image=values[table.IMAGE],
-        handlers=source.handlers,
+        handlers=handlers,
         is_namespace_named=bool(given[table.OPERATOR_NAMESPACE]),
         has_only_webhooks=has_only_webhooks,
         is_election_named=mode is not None,
@@ -187,13 +217,11 @@ def known_kinds(
     return Kinds(plan.definitions, kinds_in_files([*chosen, *nearby], warn), plan.placeholder_crds)
 
 
-def _default_name(plan: Plan) -> str:
+def _default_name(plan: Plan) -> str | None:
     """Return the default operator name: the singular of the first handled resource, plus `-operator`."""
     # Indexes and event handlers are usually for secondary resources.
     hosted = sorted(plan.kopf_handlers, key=lambda one: one.kind in ("index", "event"))
     named = [*(one.resource for one in plan.resources), *(one.resource for one in hosted if one.resource)]
     names = [*(one.name for one in named), *(one.plural for one in plan.conversions)]
     names += [one.resource.name for one in plan.webhooks]
-    if not names:
-        raise click.UsageError("no handler names a resource after which the operator could be named; pass --name")
-    return f"{singular_of(names[0].lower())}-operator"
+    return f"{singular_of(names[0].lower())}-operator" if names else None

@@ -37,6 +37,7 @@ def test_projects_with_the_same_kind_get_different_operator_names(typed):
 
 
 @pytest.mark.parametrize("typed", [True, False])
-def test_projects_test_with_production_pruning(typed):
+def test_projects_test_with_production_pruning_and_rbac(typed):
     files = project_files(ResourceNames.of("cake", "bakery.example.org"), typed=typed)
-    assert tomllib.loads(files["pyproject.toml"])["tool"]["pytest"]["ini_options"]["opkit_production_pruning"] is True
+    options = tomllib.loads(files["pyproject.toml"])["tool"]["pytest"]["ini_options"]
+    assert options["opkit_production_pruning"] is True and options["opkit_production_rbac"] is True
