@@ -9,10 +9,10 @@ import pytest
 from . import test_correct_operators, test_seeded_bugs
 from .operators import failed_checks, start
 
-# The fields and values that mean nothing to Kubernetes.
+# The fields and values that mean nothing to Kubernetes. Of two that a case must tell apart, only one is listed.
 _FREE_WORDS = re.compile(
     r"\b(title|shards|period|hosts|spare|exposed|users|version|mode|persistent|scaled|auth|paused"
-    r"|Hello|daily|app|web|login|license|settings|TooLarge|Running)\b"
+    r"|Hello|daily|app(?=:)|web|login|license|settings|TooLarge)\b"
 )
 
 CASES = [
