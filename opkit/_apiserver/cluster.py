@@ -28,7 +28,7 @@ from opkit._apiserver.wakeup import Wakeup
 from opkit._apiserver.webhooks import transport
 from opkit._apiserver.webhooks.exchange import ADMIN
 from opkit._apiserver.writes import payloads
-from opkit._apiserver.writes.options import DeleteOptions, Options
+from opkit._apiserver.writes.options import DeleteOptions, Options, check_manager
 from opkit._core.api.body import Raw, serialize
 from opkit._core.api.protocol import (
     Batch,
@@ -44,7 +44,6 @@ from opkit._core.api.protocol import (
 from opkit._core.api.resolution import resolution_error
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.api.secret_errors import redact_error
-from opkit._core.api.selector import FieldSelector, LabelSelector
 from opkit.errors import ApiError
 
 _T = TypeVar("_T")
@@ -122,7 +121,7 @@ class SimulatedCluster:
         label_selector: str | None = None,
         field_selector: str | None = None,
     ) -> builtins.list[Raw]:
-        selection = _selection(namespace, label_selector, field_selector)
+        selection = Selection.parse(namespace, label_selector, field_selector)
 
         def request(endpoint: Endpoint) -> builtins.list[Raw]:
             return [endpoint.decode(record) for record in self.store.list(endpoint, selection).records]
@@ -162,6 +161,7 @@ class SimulatedCluster:
 
         def request(endpoint: Endpoint, sent: Raw) -> Raw:
             nonlocal is_new
+            check_manager(manager, "Patch")
             options = Options(manager=manager, force=force, drops_nulls=self._drops_nulls)
             record, is_new = self.store.apply(endpoint, name, namespace, _with_type_meta(endpoint, sent), options)
             return endpoint.decode(record)
@@ -190,6 +190,7 @@ class SimulatedCluster:
             options = _options(manager, subresource, dry_run)
             if subresource:
                 endpoint.require_subresource(subresource, name, "patch")
+            sent = payloads.checked_patch(type, sent, endpoint.kind.is_builtin)
             if subresource == "scale":
                 record = self.store.get(endpoint, name, namespace)
                 wanted = scale.patched(endpoint, record, sent, type)
@@ -243,7 +244,7 @@ class SimulatedCluster:
         cached: bool = False,
         inactivity_timeout: float | None = None,
     ) -> AsyncGenerator[Batch, None]:
-        selection = _selection(scope.namespace, scope.label_selector, scope.field_selector)
+        selection = Selection.parse(scope.namespace, scope.label_selector, scope.field_selector)
         if scope.shards is not None:
             selection = dataclasses.replace(selection, shards=self.store.shards(scope.shards))
         if since is None:
@@ -361,6 +362,7 @@ class SimulatedCluster:
         data = serialize(sent.body)
 
         def receive(endpoint: Endpoint) -> _T:
+            payloads.check_size(len(data))
             return request(endpoint, payloads.decode(data, is_apply=verb == "apply"))
 
         try:
@@ -425,13 +427,6 @@ class SimulatedCluster:
 
 def _options(manager: str | None, subresource: str | None = None, dry_run: bool = False) -> Options:
     return Options(manager=manager or _MANAGER, subresource=subresource or "", dry_run=dry_run)
-
-
-def _selection(namespace: str | None, labels: str | None, fields: str | None) -> Selection:
-    try:
-        return Selection(namespace, LabelSelector.parse(labels), FieldSelector.parse(fields))
-    except ValueError as error:
-        raise errors.bad_request(str(error)) from None
 
 
 def _parse_version(text: str) -> int:

@@ -23,7 +23,10 @@ class PodLogs:
         self._logs[identity(pod), _container(pod, container), previous] = self._clock(), text
 
     def read(self, pod: Raw, options: LogOptions) -> bytes:
-        """Return a container's log. Raises 400 for an unknown or ambiguous container."""
+        """Return a container's log. Raises 400 for an unknown or ambiguous container, or an oversized number."""
+        for number in (options.tail_lines, options.since_seconds, options.limit_bytes):
+            if number is not None and number >= 2**63:
+                raise errors.bad_request(f'strconv.ParseInt: parsing "{number}": value out of range')
         now = self._clock()
         written, text = self._logs.get(
             (identity(pod), _container(pod, options.container), options.previous), (now, b"")

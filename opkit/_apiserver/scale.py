@@ -6,14 +6,17 @@ import dataclasses
 from typing import Any
 
 from opkit._apiserver import errors, jsonpath
-from opkit._apiserver.kinds.kind import Endpoint
+from opkit._apiserver.kinds.kind import Endpoint, Kind, KindVersion
 from opkit._apiserver.merging import patches
 from opkit._apiserver.storage.records import Record
 from opkit._apiserver.store import ClusterStore
 from opkit._apiserver.writes.options import Options
+from opkit._apiserver.writes.update import check_identity
 from opkit._core.api.body import Raw
 from opkit._core.api.selector import LabelSelector
+from opkit._kubemodel import decoding
 
+_SCALE = Kind(group="autoscaling", plural="scales", kind="Scale", versions=(KindVersion("v1"),)).preferred
 _KEPT = ("name", "namespace", "uid", "resourceVersion", "creationTimestamp")
 
 
@@ -71,9 +74,13 @@ def _replicas(scale: Any) -> int:
 
 
 def patched(endpoint: Endpoint, record: Record, patch: Any, type: str) -> Raw:
-    """Return an object's Scale with a patch applied."""
+    """Return an object's Scale with a patch applied. Raises 400 or 422 if the result is not its Scale."""
     current = read(endpoint, record)
-    return patches.apply_json_patch(current, patch) if type == "json" else patches.apply_merge_patch(current, patch)
+    scale = patches.apply_json_patch(current, patch) if type == "json" else patches.apply_merge_patch(current, patch)
+    with errors.converting_decode_errors(_SCALE, scale):
+        decoded = decoding.decode("autoscaling.v1.Scale", scale, [])
+    check_identity(endpoint, record, decoded.get("metadata", {}), is_patch=True)
+    return scale
 
 
 def _paths(endpoint: Endpoint) -> dict[str, str]:

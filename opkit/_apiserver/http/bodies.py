@@ -15,10 +15,9 @@ from opkit._apiserver.http.json_text import NotJson
 from opkit._apiserver.http.notices import YAML_ERRORS
 from opkit._apiserver.http.protobuf import decoding
 from opkit._apiserver.kinds.kind import Endpoint
+from opkit._apiserver.writes import payloads
 from opkit._files import json_yaml, limits
 from opkit.errors import ApiError
-
-LIMIT = limits.BODY_BYTES
 
 JSON, YAML, PROTOBUF = "application/json", "application/yaml", "application/vnd.kubernetes.protobuf"
 PATCH_TYPES = {
@@ -27,13 +26,6 @@ PATCH_TYPES = {
     "application/strategic-merge-patch+json": "strategic",
     "application/apply-patch+yaml": "apply",
 }
-_PATCH_SHAPES: dict[str, tuple[type, str]] = {
-    "json": (list, "error decoding patch: "),
-    "merge": (dict, "error decoding patch: "),
-    "strategic": (dict, ""),
-    "apply": (dict, "error decoding patch: error unmarshaling JSON: while decoding JSON: "),
-}
-"""The JSON type that each kind of patch must have, and the prefix of the error message if it has another type."""
 
 _OPERATION = frozenset({"op", "path", "from", "value"})
 
@@ -56,8 +48,7 @@ def media_type(request: web.BaseRequest) -> str:
 
 async def read(request: web.BaseRequest) -> bytes:
     """Return the raw request body. Raises 413 as soon as it exceeds the size limit."""
-    if (request.content_length or 0) > LIMIT:
-        raise errors.too_large(f"Request entity too large: limit is {LIMIT}")
+    payloads.check_size(request.content_length or 0)
     if request.headers.get("Expect", "").lower() == "100-continue" and request.transport is not None:
         request.transport.write(b"HTTP/1.1 100 Continue\r\n\r\n")
     chunks: list[bytes] = []
@@ -65,8 +56,7 @@ async def read(request: web.BaseRequest) -> bytes:
     try:
         async for chunk in request.content.iter_any():
             size += len(chunk)
-            if size > LIMIT:
-                raise errors.too_large(f"Request entity too large: limit is {LIMIT}")
+            payloads.check_size(size)
             chunks.append(chunk)
     except web.RequestPayloadError as error:
         raise errors.bad_request(f"the body can't be read: {error}") from None
@@ -140,19 +130,16 @@ def _check_json_patch_depth(patch: list[Any]) -> None:
 def _type_problem(value: Any, is_builtin: bool, data: bytes) -> str:
     """Return the error for a missing or malformed apiVersion or kind. Built-in kinds may omit both."""
     if value is not None and not isinstance(value, dict):
-        return f"{_NO_TYPE}json: cannot unmarshal {_go_kind(value)} into Go value of type {_TYPE}"
+        return f"{_NO_TYPE}json: cannot unmarshal {payloads.go_kind(value)} into Go value of type {_TYPE}"
     for key in ("apiVersion", "kind"):
         name = (value or {}).get(key)
         if name is not None and not isinstance(name, str):
-            return f"{_NO_TYPE}json: cannot unmarshal {_go_kind(name)} into Go struct field .{key} of type string"
+            return (
+                f"{_NO_TYPE}json: cannot unmarshal {payloads.go_kind(name)} into Go struct field .{key} of type string"
+            )
     if not is_builtin and not (value or {}).get("kind"):
         return f"Object 'Kind' is missing in '{data.decode('utf-8', 'replace')}'"
     return ""
-
-
-def _go_kind(value: Any) -> str:
-    names = {bool: "bool", int: "number", float: "number", str: "string", list: "array", dict: "object"}
-    return names[type(value)]
 
 
 async def read_patch(request: web.BaseRequest, is_builtin: bool) -> tuple[str, RequestBody]:
@@ -164,6 +151,8 @@ async def read_patch(request: web.BaseRequest, is_builtin: bool) -> tuple[str, R
         raise errors.unsupported_media("415: Unsupported Media Type") if is_builtin else _unknown_format(accepted)
     data = await read(request)
     name = PATCH_TYPES[type]
+    if name == "apply" and data.startswith(b'{"'):
+        payloads.check_escapes(data)
     try:
         with _depth_limit():
             if name == "apply":
@@ -181,21 +170,9 @@ async def read_patch(request: web.BaseRequest, is_builtin: bool) -> tuple[str, R
             f"error decoding patch: {error}" if name == "apply" else "invalid JSON patch"
         ) from None
     return name, RequestBody(
-        _checked_patch(name, value), warnings if name != "json" else (*_json_patch_warnings(value, warnings),)
+        payloads.checked_patch(name, value, is_builtin),
+        warnings if name != "json" else (*_json_patch_warnings(value, warnings),),
     )
-
-
-def _checked_patch(name: str, patch: Any) -> Any:
-    """Raise 400 unless the patch is an object, or a list for a JSON patch."""
-    type, where = _PATCH_SHAPES[name]
-    if isinstance(patch, type):
-        return patch
-    if patch is None and name in ("json", "strategic"):
-        return type()  # an empty patch
-    if patch is None:
-        raise errors.bad_request("Invalid JSON Patch" if name == "merge" else "invalid object type: /, Kind=")
-    go_type = "[]handlers.jsonPatchOp" if type is list else "map[string]interface {}"
-    raise errors.bad_request(f"{where}json: cannot unmarshal {_go_kind(patch)} into Go value of type {go_type}")
 
 
 def _json_patch_warnings(patch: Any, warnings: tuple[str, ...]) -> Iterator[str]:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import dataclasses
 import re
 from collections.abc import Callable, Iterator, Mapping
-from typing import TypeVar
 
 from aiohttp import web
 
@@ -14,16 +13,18 @@ from opkit._apiserver.errors import Cause
 from opkit._apiserver.http import notices
 from opkit._apiserver.storage.shards import ShardSelector
 from opkit._apiserver.storage.watchers import Selection
-from opkit._apiserver.writes.options import FIELD_VALIDATION, Options, bad_options, check_dry_run
+from opkit._apiserver.writes.options import (
+    FIELD_VALIDATION,
+    MANAGER_LIMIT,
+    Options,
+    bad_options,
+    check_dry_run,
+    check_manager,
+)
 from opkit._core.api.protocol import LogOptions
-from opkit._core.api.selector import FieldSelector, LabelSelector
 from opkit.errors import ApiError
 
-T = TypeVar("T")
-
 _INTEGER = re.compile(r"[+-]?\d{1,18}")
-_SELECTOR_LIMIT = 64 * 1024
-_MANAGER_LIMIT = 128
 _MATCH = "resourceVersionMatch"
 _WRITES = {"POST": "Create", "PUT": "Update", "PATCH": "Patch"}
 
@@ -53,13 +54,9 @@ def parse_list(
         raise bad_options("List", *problems)
     version = _version(query.get("resourceVersion", ""), is_watch)
     initial_events = query.get("sendInitialEvents")
+    selection = Selection.parse(namespace, query.get("labelSelector"), query.get("fieldSelector"))
     return ListQuery(
-        selection=Selection(
-            namespace,
-            _selector(LabelSelector.parse, query.get("labelSelector", "")),
-            _selector(FieldSelector.parse, query.get("fieldSelector", "")),
-            shards(query.get("shardSelector")),
-        ),
+        selection=dataclasses.replace(selection, shards=shards(query.get("shardSelector"))),
         version=version,
         is_exact=query.get(_MATCH) == "Exact",
         limit=max(0, _integer(query.get("limit")) or 0),
@@ -118,10 +115,9 @@ def parse_log(request: web.BaseRequest) -> LogOptions:
 def parse_write(request: web.BaseRequest, subresource: str = "") -> Options:
     query = request.query
     manager = query.get("fieldManager", "")
-    if problems := list(_manager_problems(manager)):
-        raise bad_options(_WRITES[request.method], *problems)
+    check_manager(manager, _WRITES[request.method])
     # The default field manager comes from the User-Agent: `kubectl/v1.31` becomes `kubectl`.
-    agent = request.headers.get("User-Agent", "unknown").partition("/")[0][:_MANAGER_LIMIT]
+    agent = request.headers.get("User-Agent", "unknown").partition("/")[0][:MANAGER_LIMIT]
     return Options(
         manager=manager or agent,
         # A write to the scale subresource is an ordinary update of the spec.
@@ -131,15 +127,6 @@ def parse_write(request: web.BaseRequest, subresource: str = "") -> Options:
         field_validation=_field_validation(request),
         warn=notices.warn,
     )
-
-
-def _manager_problems(manager: str) -> Iterator[Cause]:
-    if len(manager.encode()) > _MANAGER_LIMIT:
-        yield errors.too_long("fieldManager", _MANAGER_LIMIT)
-    for position, character in enumerate(manager):
-        if not character.isprintable():
-            reason = f"invalid character U+{ord(character):04X} (at position {position})"
-            yield errors.bad_value("fieldManager", manager, reason)
 
 
 def _field_validation(request: web.BaseRequest) -> str:
@@ -175,12 +162,3 @@ def _version(text: str, is_watch: bool) -> int | None:
         # For a watch, kube-apiserver returns 500 here.
         raise ApiError.of(500, "", problem) if is_watch else errors.bad_request(f"invalid resource version: {problem}")
     return int(text or 0) or None
-
-
-def _selector(parse: Callable[[str], T], text: str) -> T:
-    if len(text) > _SELECTOR_LIMIT:
-        raise errors.bad_request(f"a selector of more than {_SELECTOR_LIMIT} characters is not supported")
-    try:
-        return parse(text)
-    except ValueError as error:
-        raise errors.bad_request(str(error)) from None

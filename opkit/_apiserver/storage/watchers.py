@@ -8,14 +8,18 @@ and it must relist.
 from __future__ import annotations
 
 import dataclasses
+import re
 from collections.abc import Callable
 
+from opkit._apiserver import errors
 from opkit._apiserver.storage.records import Record, StoredChange
 from opkit._apiserver.storage.shards import ShardSelector
 from opkit._core.api.selector import FieldSelector, LabelSelector
 
 BOOKMARK_INTERVAL = 60.0
 """Seconds between two bookmarks of a watch."""
+
+_SELECTOR_LIMIT = 64 * 1024
 
 BufferedEvent = tuple[str, Record]
 """A watch event: its type and the object's record."""
@@ -29,6 +33,16 @@ class Selection:
     labels: LabelSelector = dataclasses.field(default_factory=LabelSelector)
     fields: FieldSelector = dataclasses.field(default_factory=FieldSelector)
     shards: ShardSelector | None = None
+
+    @classmethod
+    def parse(cls, namespace: str | None, labels: str | None, fields: str | None) -> Selection:
+        """Parse the selectors of a request. Raises 400."""
+        if max(len(labels or ""), len(fields or "")) > _SELECTOR_LIMIT:
+            raise errors.bad_request(f"a selector of more than {_SELECTOR_LIMIT} characters is not supported")
+        try:
+            return cls(namespace, _parse_labels(labels or ""), FieldSelector.parse(fields, strips=False))
+        except ValueError as error:
+            raise errors.bad_request(str(error)) from None
 
     @property
     def has_selectors(self) -> bool:
@@ -117,3 +131,13 @@ class Watcher:
             self.is_closed = True
             self._close(self)
             self._notify()
+
+
+def _parse_labels(text: str) -> LabelSelector:
+    """Parse a label selector, with the limits that only the API server has. Raises `ValueError`."""
+    selector = LabelSelector.parse(text)
+    if space := re.search(r"[^\S \t\r\n]", text):
+        raise ValueError(f"unable to parse the label selector: {space[0]!a} is not a plain space")
+    if any(term.op in "<>" and int(term.values[0]) >= 2**63 for term in selector.requirements):
+        raise ValueError("unable to parse the label selector: '<' and '>' need an integer of at most 64 bits")
+    return selector

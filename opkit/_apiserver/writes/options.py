@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from opkit._apiserver import errors
@@ -14,6 +14,7 @@ from opkit._core.api.body import Raw
 from opkit.errors import ApiError
 
 _POLICIES = ("Foreground", "Background", "Orphan")
+MANAGER_LIMIT = 128
 FIELD_VALIDATION = ("Ignore", "Warn", "Strict")
 
 
@@ -117,6 +118,21 @@ def check_propagation(policy: Any) -> str | None:
     if policy is not None and policy not in _POLICIES:
         raise bad_options("Delete", unsupported_value("propagationPolicy", policy, (*_POLICIES, "nil")))
     return policy if policy is None else str(policy)
+
+
+def check_manager(manager: str, verb: str) -> None:
+    """Validate a field manager. Raises 422, in which `verb` names the options."""
+    if problems := list(_manager_problems(manager)):
+        raise bad_options(verb, *problems)
+
+
+def _manager_problems(manager: str) -> Iterator[Cause]:
+    if len(manager.encode()) > MANAGER_LIMIT:
+        yield errors.too_long("fieldManager", MANAGER_LIMIT)
+    for position, character in enumerate(manager):
+        if not character.isprintable():
+            reason = f"invalid character U+{ord(character):04X} (at position {position})"
+            yield errors.bad_value("fieldManager", manager, reason)
 
 
 def check_dry_run(values: Any, verb: str = "Delete") -> bool:

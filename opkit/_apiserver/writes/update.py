@@ -90,7 +90,7 @@ def update(
     patched = body if is_patch else None
     with errors.converting_decode_errors(endpoint, patched):
         meta = metadata.clean(body, unknown)
-    _check_identity(endpoint, record, meta, is_patch)
+    check_identity(endpoint, record, meta, is_patch)
     is_apply, mutated = entries is not None, None
     admission = context.admission(endpoint, "UPDATE", record.name, record.namespace, options)
     if admission is not None and admission.mutates:
@@ -100,7 +100,7 @@ def update(
             body, meta, entries = mutated, mutated["metadata"], owners
             options = dataclasses.replace(options, field_validation="Ignore")  # the request itself was checked
             meta.pop("managedFields", None)
-            _check_identity(endpoint, record, meta, is_patch)
+            check_identity(endpoint, record, meta, is_patch)
     _check_version(endpoint, record, meta, is_patch)
     new = _next_state(context, endpoint, old, meta, body, options, unknown, patched, is_apply)
     seen = bodies.with_unknown(endpoint, mutated, new, options.subresource)
@@ -164,11 +164,12 @@ def _as_sent(
     return sent, entries
 
 
-def _check_identity(endpoint: Endpoint, record: Record, meta: Raw, is_patch: bool) -> None:
+def check_identity(endpoint: Endpoint, record: Record, meta: Raw, is_patch: bool) -> None:
+    """Raise 400 or 409 if the metadata of an update names another object."""
     name = meta.get("name")
-    if not name and not is_patch:
+    if not name:
         raise errors.name_missing(record.name)
-    if name and name != record.name:
+    if name != record.name:
         raise errors.name_mismatch(name, record.name)
     # The namespace of a cluster-scoped object is dropped.
     if endpoint.kind.namespaced and meta.get("namespace", record.namespace) != record.namespace:

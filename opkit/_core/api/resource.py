@@ -106,18 +106,26 @@ class TrackedResource:
         self.current = resource
 
 
+_NOT_IN_SEGMENT = re.compile(r"[/%\ud800-\udfff]")
 _PLAIN_SEGMENT = re.compile(r"[A-Za-z0-9][A-Za-z0-9.:_{}-]*|{[a-z]+}")
 
 
-def path_segment(text: str, what: str) -> str:
+def checked_name(text: str, what: str) -> str:
     """
-    Escape a name as one URL path segment. Raises `ValueError`.
+    Return a name as a plain string. Raises `ValueError` unless it can be one segment of a URL path.
 
     Names often come from untrusted objects. A slash or `..` could address another object or namespace, and an empty
     name would address, and possibly delete, the whole collection.
     """
-    if not isinstance(text, str) or text in ("", ".", "..") or "/" in text or "%" in text:
+    if not isinstance(text, str) or text in ("", ".", "..") or _NOT_IN_SEGMENT.search(text):
         raise ValueError(f"{safe_repr(text)} can't be the {what} of an object")
+    # Formatting a member of a string enum would give its name.
+    return text if type(text) is str else str.__str__(text)
+
+
+def path_segment(text: str, what: str) -> str:
+    """Escape a name as one URL path segment. Raises `ValueError`."""
+    text = checked_name(text, what)
     return text if _PLAIN_SEGMENT.fullmatch(text) else urllib.parse.quote(text, safe=":")
 
 

@@ -77,7 +77,8 @@ class Requirement:
     @classmethod
     def of(cls, key: str, op: str, values: Iterable[str] = ()) -> Requirement:
         """Validate and normalize a requirement. Raises `ValueError`."""
-        values = tuple(sorted(set(values)))
+        key = _as_text(key)
+        values = tuple(sorted(set(map(_as_text, values))))
         if not is_label_key(key):
             raise ValueError(
                 f"{key!r} is not a label key: it must be a name or domain/name, as in app or example.com/app"
@@ -299,14 +300,18 @@ class FieldSelector:
     terms: tuple[FieldTerm, ...] = ()
 
     @classmethod
-    def parse(cls, source: str | Mapping[str, Any] | None) -> FieldSelector:
-        """Parse kubectl syntax or a dict of paths to values. Raises `ValueError` for an invalid selector."""
+    def parse(cls, source: str | Mapping[str, Any] | None, *, strips: bool = True) -> FieldSelector:
+        """
+        Parse kubectl syntax or a dict of paths to values. Raises `ValueError` for an invalid selector.
+
+        Without `strips`, spaces are invalid around a path and belong to a value, as in the API server.
+        """
         if source is None:
             return cls()
         if isinstance(source, str):
-            found = [_parse_term(term, source) for term in _split_terms(source) if term.strip()]
+            found = [_parse_term(term, source, strips) for term in _split_terms(source) if term.strip() or not strips]
         elif isinstance(source, Mapping):
-            found = [(path, "=", _field_text(value)) for path, value in source.items()]
+            found = [(_as_text(path), "=", _as_text(value)) for path, value in source.items()]
         else:
             raise ValueError(
                 f"a field selector must be a string in Kubernetes' syntax or a dict, not {safe_repr(source)}"
@@ -329,15 +334,15 @@ def _split_terms(text: str) -> list[str]:
     return re.findall(r"(?:\\.|[^,\\]|\\\Z)+", text, re.DOTALL)
 
 
-def _parse_term(term: str, text: str) -> FieldTerm:
-    match = re.fullmatch(r"\s*([^=!\\\s]+)\s*(==|!=|=)((?:\\[\\,=]|[^\\=])*)", term, re.DOTALL)
-    if not match:
+def _parse_term(term: str, text: str, strips: bool) -> FieldTerm:
+    match = re.fullmatch(r"(\s*[^=!\\\s]+\s*)(==|!=|=)((?:\\[\\,=]|[^\\=])*)", term, re.DOTALL)
+    if not match or (not strips and match[1] != match[1].strip()):
         raise ValueError(
             f"unable to parse the field selector {text[:200]!r}:"
-            f" {term.strip()[:100]!r} is not PATH=VALUE or PATH!=VALUE"
+            f" {(term.strip() if strips else term)[:100]!r} is not PATH=VALUE or PATH!=VALUE"
         )
-    path, op, value = match.groups()
-    return (path, "!=" if op == "!=" else "=", re.sub(r"\\(.)", r"\1", value.strip()))
+    path, op, value = (part.strip() if strips else part for part in match.groups())
+    return (path, "!=" if op == "!=" else "=", re.sub(r"\\(.)", r"\1", value))
 
 
 def _escape(value: str) -> str:
@@ -348,10 +353,16 @@ def _field(body: Mapping[str, Any], path: str) -> str:
     value: Any = body
     for part in path.split("."):
         value = value.get(part) if isinstance(value, Mapping) else None
-    return "" if value is None else _field_text(value)
+    return "" if value is None else _as_text(value)
 
 
-def _field_text(value: object) -> str:
+def enum_value(value: object) -> object:
+    """Return the value of an enum member whose `str()` would be `Class.NAME`, and anything else as it is."""
+    return value.value if isinstance(value, enum.Enum) and type(value).__str__ is enum.Enum.__str__ else value
+
+
+def _as_text(value: object) -> str:
+    value = enum_value(value)
     if isinstance(value, bool):
         return "true" if value else "false"
     return str(value)

@@ -15,7 +15,7 @@ from opkit._core.api.marks import (
     find_mark,
 )
 from opkit._core.api.owner_references import already_owned, controller_of, has_same_name
-from opkit._core.api.resource import path_segment
+from opkit._core.api.resource import checked_name
 from opkit._core.api.watch import MetadataBody
 from opkit._crd.library_objects import is_library_object
 from opkit._crd.objects import Object, as_json, body_of, is_built, is_foreign
@@ -95,7 +95,7 @@ def _check_target(manifest: Raw, verb: str) -> None:
         if not meta.get("name"):
             hint = ", or use cluster.create() for generateName" if verb != "create" and "generateName" in meta else ""
             raise ValueError(f"cluster.{verb}(): the {manifest['kind']} has no name; set metadata.name{hint}")
-        path_segment(meta["name"], "name")
+        checked_name(meta["name"], "name")
 
 
 def _remove_sync_marks(meta: Raw) -> None:

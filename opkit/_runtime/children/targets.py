@@ -12,7 +12,7 @@ from typing import Any
 from opkit._client.transport.retries import own_conflict
 from opkit._core.api.body import Raw, metadata
 from opkit._core.api.protocol import ClusterApi as Server
-from opkit._core.api.resource import Resource, ResourceSelector, path_segment
+from opkit._core.api.resource import Resource, ResourceSelector, checked_name
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.children.collector_wait import CollectorWait
 from opkit._runtime.children.definitions import Definitions, once_served
@@ -117,8 +117,7 @@ class Targets:
         if not target.namespaced:
             return None
         if namespace is not None:
-            path_segment(namespace, "namespace")
-            return namespace
+            return checked_name(namespace, "namespace")
         if self._namespace is None:
             message = f"{target.kind_name} are namespaced, and this handler has no default namespace; specify one"
             raise ApiError(message, status=400, reason="BadRequest")

@@ -29,14 +29,13 @@ _PARENTS = {
 }
 
 
-def check_name(subresource: str | None) -> None:
-    """Raise `ValueError` unless a `subresource=` argument is `None` or names a subresource that returns an object."""
-    if subresource is None:
-        return
+def checked(subresource: str) -> str:
+    """Return a `subresource=` argument as a plain string. Raises `ValueError` unless its response is an object."""
     if not isinstance(subresource, str) or not _NAME.fullmatch(subresource):
         raise ValueError(f'{safe_repr(subresource)} is not a subresource; pass only its name, as in "scale"')
     if subresource in _STREAMS:
         raise ValueError(f"the subresource {subresource!r} is a stream, not an object; {_STREAMS[subresource]}")
+    return str.__str__(subresource)
 
 
 def check_not_in_name(name: object) -> None:

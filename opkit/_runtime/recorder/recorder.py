@@ -28,7 +28,7 @@ from typing import Any, Generic, TypeVar
 
 from opkit._core.api.body import Raw, identity, metadata
 from opkit._core.api.names import DOMAIN
-from opkit._core.api.resource import Resource
+from opkit._core.api.resource import Resource, checked_name
 from opkit._core.config.operator_name import reporting_component
 from opkit._core.timing.backoff import TokenBucket
 from opkit._core.timing.clock import Clock
@@ -516,6 +516,10 @@ class EventRecorder:
         self._pending.finish(series, now)
 
     async def _bring_up_to_date(self, series: Series) -> None:
+        try:
+            checked_name(series.event.namespace, "namespace")  # `about=` may be any dict
+        except ValueError as error:
+            raise ApiError.of(400, "BadRequest", str(error)) from None
         if series.written:
             try:
                 await self._count(series)
