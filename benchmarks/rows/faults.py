@@ -55,7 +55,7 @@ async def measure(options: Options) -> Row:
         seconds, _ = await asyncio.to_thread(_pytest, "--without-search")
         row.add(_PEER, "wall", "s", seconds)
     row.notes.append(
-        f"Memory growth is the median over intervals of {_EVERY} runs, between the runs {first} and {last} of the test."
+        f"Memory growth is the median over intervals of {_EVERY} runs, from run {first} to run {last}."
     )
     return row
 
