@@ -272,7 +272,9 @@ class Attempt(Hooks):
             return bool(self._extra_work(step) or self._awaits_retry() or self._compare().wrong)
 
         self._controls.run_while(is_recovering)
-        if self._killed and self._extra_work(step)["running"]:
+        has_timed_out = any(isinstance(call.error, TimeoutError) for call in self._controls.recorder.calls)
+        extra_work = self._extra_work(step)
+        if self._killed and (extra_work["running"] or (extra_work["retrying"] and has_timed_out)):
             self.end_killed()  # it may hold a lock that has survived the restart, as in a closure
             self._controls.run_while(is_recovering)
         if exhausted := [call for call in self._controls.recorder.calls if _is_exhausted(call.error)]:

@@ -15,6 +15,7 @@ import pytest
 from opkit._core.config.defaults import DECLARATION
 from opkit.testing._callers import is_user_code, location
 from opkit.testing._hooks import Hooks
+from opkit.testing._ignored_paths import describe_unused
 from opkit.testing._search.attempt import Attempt, name_of
 from opkit.testing._search.expectations import Expectations
 from opkit.testing._search.faults import Fault, faults_of
@@ -94,13 +95,16 @@ class Search:
 
     def __init__(self, execute: Callable[[Run], None], ignore: Collection[str], kept: Collection[str]) -> None:
         """Create a search. `execute` runs the test with fresh fixtures, and sets the run's `error`."""
-        self._execute, self._ignore, self._kept = execute, ignore, kept
+        self._execute = execute
+        self._ignore = ignore
+        self._kept = kept
+        self._seen_paths: set[str] = set()
         self._expectations: list[Expectations] = []
         self._variation_seed = 0
         self._baseline = RecordingView()
         self._result = Result()
         self._confirmed: set[object] = set()
-        self.first_run = Run(RecordingHooks, Tracing(ignore, self._baseline, is_rerun=False), kept)
+        self.first_run = Run(RecordingHooks, Tracing(ignore, self._seen_paths, self._baseline, is_rerun=False), kept)
         """The test's ordinary run, which must have passed before `search` is called."""
 
     def search(self, limit: int, only: str | None = None) -> Result:
@@ -110,6 +114,9 @@ class Search:
         faults = self._choose(self._all_faults(), limit, only)
         self._learn_expectations()
         self._try_faults(faults)
+        # This is no error, because one marker can apply to all tests of a module.
+        if unused := describe_unused(self._ignore, self._seen_paths):
+            self._result.warnings["the marker has an unused path"] = " ".join(unused)
         return self._result
 
     def _all_faults(self) -> list[tuple[int, Fault]]:
@@ -184,7 +191,7 @@ class Search:
         delay: float = 0,
     ) -> Run:
         """Prepare a run with hooks for the injector with this number, or for all of them if it is `None`."""
-        tracing = Tracing(self._ignore, view, variation_seed, delay)
+        tracing = Tracing(self._ignore, self._seen_paths, view, variation_seed, delay)
         run = Run(
             lambda tracer: make_hooks(tracer) if number in (None, tracer.number) else Hooks(), tracing, self._kept
         )

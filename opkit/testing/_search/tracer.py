@@ -45,6 +45,8 @@ class Tracing:
     """Hold the options of a `Tracer`."""
 
     ignore: Collection[str]
+    seen_paths: set[str]
+    """The paths that any run has had, which show the misspelled ones in `ignore`."""
     view: View
     variation_seed: int = 0
     """A number that selects the UIDs, generated names and resource versions."""
@@ -91,7 +93,8 @@ class Tracer(Hooks):
         """Return the fields of the cluster's objects that the search compares."""
         store = self.controls.store
         if self._snapshot[0] != store.version:
-            self._snapshot = (store.version, snapshot(store, self._tracing.ignore))
+            state = snapshot(store, self._tracing.ignore, seen_paths=self._tracing.seen_paths)
+            self._snapshot = (store.version, state)
         return self._snapshot[1]
 
     def on_change(self, call: MethodCall) -> Any:

@@ -496,3 +496,10 @@ def test_a_timeout_in_a_handler_fails_the_test(pytester, option):
         ["E*Timeout*", "*in the attempt: error 500 when creating Secret a*", "*--opkit-replay=*"]
     )
     result.stdout.fnmatch_lines(["not searched to the end*", "  test_it.py::test_it"])
+
+
+def test_the_summary_names_an_ignored_path_that_matches_nothing(session):
+    result = session(marked("opkit_faults(ignore=['type', 'metadata.genration'], limit=1)"), fixed=True)
+    result.assert_outcomes(passed=1)
+    result.stdout.fnmatch_lines(["*'metadata.genration' in ignore matches no field*'metadata.generation'."])
+    result.stdout.no_fnmatch_line("*'type'*")
