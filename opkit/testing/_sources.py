@@ -233,7 +233,7 @@ def _uses_kopf(wanted: Path | str | ModuleType) -> bool:
 
 def _imported(wanted: Path | str | ModuleType) -> str | None:
     """Return the module's name if the test has already imported it, otherwise `None`."""
-    names = [name for name, module in list(sys.modules.items()) if _matches_module(wanted, name, module)]
+    names = _names_of(wanted)
     for name in names:
         if declared_by(reached([name]).values()).declarations:
             return name
@@ -247,11 +247,17 @@ def _imported(wanted: Path | str | ModuleType) -> str | None:
     return None
 
 
-def _matches_module(wanted: Path | str | ModuleType, name: str, module: ModuleType) -> bool:
+def _names_of(wanted: Path | str | ModuleType) -> list[str]:
+    """Return the names under which a module or file is in `sys.modules`."""
+    modules = sys.modules.copy()
     if not isinstance(wanted, Path):
-        return module is wanted or name == wanted
-    file = file_of(module) or ""
-    return os.path.basename(file) == wanted.name and os.path.realpath(file) == os.path.realpath(wanted)
+        return [name for name, module in modules.items() if module is wanted or name == wanted]
+    file_name = wanted.name
+    return [
+        name
+        for name, module in modules.items()
+        if (file := file_of(module)) and file.endswith(file_name) and os.path.realpath(file) == os.path.realpath(wanted)
+    ]
 
 
 def _folder_of_caller() -> list[Path]:

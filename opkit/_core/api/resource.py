@@ -302,6 +302,7 @@ def plural_of(singular: str) -> str:
     return f"{singular}es" if re.search(r"(s|x|z|ch|sh)$", singular) else f"{singular}s"
 
 
+@functools.lru_cache(maxsize=256)
 def version_rank(version: str) -> tuple[int, int, int]:
     """Return a sort key for Kubernetes version priority: stable over beta over alpha, then by number."""
     match = re.fullmatch(r"v(\d+)(?:(alpha|beta)(\d+))?", version)

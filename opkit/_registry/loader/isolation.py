@@ -43,7 +43,7 @@ class Load:
         """
         others = list(_active)
         _activate([self])
-        before = dict(sys.modules)
+        before = sys.modules.copy()
         try:
             yield
         finally:
@@ -69,7 +69,7 @@ class Load:
         That covers user modules, requested packages and the files in `declaring`. These modules must be executed again
         the next time that handlers are loaded, or their decorators would register nothing.
         """
-        for name, module in list(sys.modules.items()):
+        for name, module in sys.modules.copy().items():
             if name == "__mp_main__":  # importing multiprocessing gives the running script this second name
                 continue
             if before.get(name) is not module and (
@@ -162,6 +162,8 @@ def unregister_module(name: str, module: ModuleType) -> None:
 def shadowing_modules(folder: Path) -> dict[str, ModuleType]:
     """Return the imported user modules from other directories that would shadow a module in this directory."""
     files = os.listdir(folder) if folder.is_dir() else ()
-    names = {name.removesuffix(".py") for name in files} & sys.modules.keys() - {"__main__", "conftest"}
+    names = sys.modules.keys() & ({name.removesuffix(".py") for name in files} - {"__main__", "conftest"})
     tops = {name for name in names if is_user_module(sys.modules[name]) and not is_inside(sys.modules[name], folder)}
-    return {name: module for name, module in list(sys.modules.items()) if name.partition(".")[0] in tops}
+    if not tops:  # the usual case, and the injector gets here in each step
+        return {}
+    return {name: module for name, module in sys.modules.copy().items() if name.partition(".")[0] in tops}
