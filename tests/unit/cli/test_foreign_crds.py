@@ -92,6 +92,7 @@ def test_rbac_follows_the_scope_of_the_class(write, opkit_command):
 
 
 @pytest.mark.parametrize("part", ["all", "helm"])
+@pytest.mark.full(keep=1)
 def test_a_crd_does_not_leave_the_manifests_silently(write, opkit_command, part):
     write(before=handlers(), after=handlers("crd=False"))
     assert opkit_command("generate", part, "before.py", "--out", "out").exit_code == 0

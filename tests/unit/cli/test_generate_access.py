@@ -172,6 +172,7 @@ def test_listed_files_and_those_of_the_user_are_not_deleted(generate, write, fol
     assert (folder / "config/network-policy.yaml").read_text() == "kind: NetworkPolicy\n"
 
 
+@pytest.mark.full
 def test_leftover_values_of_the_users_policy_do_not_enable_another(generate, write, folder):
     write(
         {

@@ -100,6 +100,7 @@ WRITES = {
 
 
 @pytest.mark.parametrize("verb", WRITES)
+@pytest.mark.full(keep=8)
 def test_cluster_rejects_the_write(story, registry, verb):
     @opkit.reconcile(*WEBAPPS, owns=["configmaps"], registry=registry)
     async def reconcile(cluster):

@@ -169,6 +169,7 @@ def history(seed):
 
 @pytest.mark.rule("7.25")
 @pytest.mark.parametrize("seed", seeds(40))
+@pytest.mark.full(keep=4)
 def test_shapes_skip_exactly_what_the_full_comparison_skips(seed, monkeypatch, mocker):
     skip = mocker.spy(Unchanged, "skip")
     with_shapes = history(seed)
