@@ -137,7 +137,8 @@ def _pause_word(facts: MissedState) -> str:
 
 
 def _rejection_word(facts: MissedState) -> str:
-    return _describe_first(filter(words.is_rejection, facts.reaction)) if facts.lost else ""
+    writes = [_without_applied_values(facts, write) for write in facts.reaction]
+    return _describe_first(filter(words.is_rejection, writes)) if facts.lost else ""
 
 
 def _history_word(facts: MissedState) -> str:
@@ -158,8 +159,7 @@ def _history_word(facts: MissedState) -> str:
 
 def _uncertain_word(facts: MissedState) -> str:
     """Accept such a word in any field, as released versions do, unless the operator has passed the edit on."""
-    changed = {write.key for write in facts.reaction if _is_work(write)} & facts.baseline_now.keys()
-    if any(_places_of(str(edit.found), key, facts.baseline_now) for edit in facts.next_edits for key in changed):
+    if any(_is_passed_on(facts, edit) for edit in facts.next_edits):
         return ""
     pauses = filter(words.mentions_pause, facts.next_edits) if facts.may_have_stopped else ()
     rejections = filter(words.mentions_rejection, facts.reaction) if facts.lost else ()
@@ -187,6 +187,24 @@ def _value(state: State, difference: Difference) -> object:
 
 def _is_work(write: Difference) -> bool:
     return write.path[:1] not in (("status",), ("metadata",))
+
+
+def _is_passed_on(facts: MissedState, edit: Difference) -> bool:
+    """Return whether the operator has written an edit's value to a child. A pause often writes a zero too."""
+    return edit.found != 0 and any(
+        place[: len(write.path)] == write.path
+        for write in facts.reaction
+        if _is_work(write) and write.key in facts.baseline_now
+        for place in _places_of(str(edit.found), write.key, facts.baseline_now)
+    )
+
+
+def _without_applied_values(facts: MissedState, write: Difference) -> Difference:
+    """Remove from a message the values that the operator has applied, whose words are the test's."""
+    for edit in facts.next_edits:
+        if isinstance(write.found, str) and isinstance(edit.found, str) and _is_passed_on(facts, edit):
+            write = write._replace(found=re.sub(rf"\b{re.escape(edit.found)}\b", "...", write.found, count=1))
+    return write
 
 
 def _describe_first(fields: Iterable[Difference]) -> str:

@@ -7,15 +7,17 @@ Those tests were written without `checkpoint()`. Add no words: each can hide a b
 from __future__ import annotations
 
 import re
-import string
 
 from opkit.testing._cluster_state import MISSING, Difference, Path
 
-_PAUSE = re.compile(r"\b(un|auto)?(pause[ds]?|suspend(s|ed|ing)?|hibernat(e[ds]?|ing|ion))\b")
+_PAUSE = re.compile(r"\b(un|auto|is)?(pause[ds]?|suspend(s|ed|ing)?|hibernat(e[ds]?|ing|ion))\b")
 _REJECTION = re.compile(
-    r"\b(invalid|error(s|ed)?|fail(s|ed|ing|ures?)?|refus(e[ds]?|ing|al)|reject(s|ed|ing|ion)?|denied|unsupported"
-    r"|cannot|can't|must|not ?allowed)\b"
+    r"\b(invalid(ated)?|(last)?error(s|ed)?|fail(s|ed|ing|ures?)?|refus(e[ds]?|ing|al)|reject(s|ed|ing|ion)?|denied|unsupported"
+    r"|cannot|can't|must(n't)?|not ?allowed)\b"
 )
+
+_WORD = re.compile(r"[A-Z]?[a-z]+(?:'t\b|\d+[a-z]+)?|[A-Z]+(?![a-z])")
+_TAGGED_IMAGE = re.compile(r"(?<![\w./-])[a-z\d./_-]+:(?:v?\d|latest)\S*")
 
 _SWITCH_VALUES = frozenset({"true", "false", "yes", "no", "on", "off", "enabled", "disabled"})
 # The last words in the names of phases, and of fields that do the job of a condition, such as `lastError`.
@@ -52,7 +54,6 @@ def _is_switch_phase_or_condition(field: Difference) -> bool:
 
 
 def _words(path: Path, value: object) -> str:
-    """Return the words of a path and a value in lower case. Text such as `pause:3.10` or `a/pause` has none."""
-    pieces = [piece.strip(string.punctuation) for piece in str(value).split()]
-    text = " ".join([*path, *(piece for piece in pieces if re.fullmatch(r"[A-Za-z'_-]+", piece))])
-    return " ".join(re.findall(r"[A-Z]?[a-z']+|[A-Z]+(?![a-z])", text)).lower()
+    """Return the words of a path and a value in lower case. A tagged image, such as `pause:3.10`, has none."""
+    text = " ".join([*path, _TAGGED_IMAGE.sub("", str(value))])
+    return " ".join(_WORD.findall(text)).lower()

@@ -22,7 +22,7 @@ TEST = """
                 await cluster.apply(dict(common, kind="Secret"))
             else:
                 patch.status.update({status})
-            data = dict(image=spec["image"], generation=str(meta["generation"]))
+            data = dict(image=spec["image"], generation=str(meta["generation"]), n=str(spec.get("pausedReplicas")))
             await cluster.apply(dict(common, kind="ConfigMap", data=data))
 
         op = event_injector(registry)
@@ -60,6 +60,8 @@ def full(*values):
         ({"image": "pause:3.10"}, {"failoverImage": "web"}),
         full(NEW_IMAGE, {}),  # the old value equals the Secret's API version
         full({"image": "pause"}, {"failedImage": "invalid"}),
+        full({"image": "acme/error-pages"}, {"message": "It runs acme/error-pages."}),
+        full({"image": "fail"}, {"message": "It runs fail and fail2ban."}),
         full({"mode": "menopause"}, {"phase": "Failover", "mustard": True}),
         full({"size": 2}, {"conditions": [{"type": "Ready", "status": "True", "message": "It runs fail:1."}]}),
     ],
@@ -75,6 +77,11 @@ GUESSES = pytest.mark.parametrize(
         full({"hibernation": {"enabled": "on"}}, {}, "pause-word", "spec.hibernation.enabled is 'on'"),
         full({"desiredState": "SUSPENDED"}, {}, "pause-word", "spec.desiredState is 'SUSPENDED'"),
         full(NEW_IMAGE, {"phase": "InvalidSpec"}, "rejection-word", "status.phase is 'InvalidSpec'"),
+        full(NEW_IMAGE, {"reason": "InvalidS3Bucket"}, "rejection-word", "status.reason is 'InvalidS3Bucket'"),
+        full(NEW_IMAGE, {"message": "ValueError('x')"}, "rejection-word", "status.message is *"),
+        full(NEW_IMAGE, {"message": "result=rejected"}, "rejection-word", "status.message is *"),
+        full({"pausedAt": "v1"}, {}, "uncertain-word", "spec.pausedAt is 'v1'*"),
+        full({"pausedReplicas": 0}, {}, "uncertain-word", "spec.pausedReplicas is 0*"),
         full(NEW_IMAGE, {"lastError": "too new"}, "rejection-word", "status.lastError is 'too new'"),
         full(
             NEW_IMAGE,
