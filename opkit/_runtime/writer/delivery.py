@@ -84,8 +84,8 @@ class Delivery:
         for pause in _PAUSES:
             if (status := _ignored_status_patch(response, patch)) is None:
                 return response
-            with contextlib.suppress(NotFound):
-                return await self._send(status, type=type, subresource="status")
+            if (written := await self._try_subresource(status, type)) is not None:
+                return written
             lost = (self._resource.shape, *_unwritten_status_fields(response, status))
             if lost in self._writer.pruned_status_fields:
                 return response
@@ -95,6 +95,23 @@ class Delivery:
             # There is no subresource, so the schema lacks these fields. Don't wait for them again.
             self._writer.pruned_status_fields.add(lost)
         return response
+
+    async def _try_subresource(self, status: Raw | Sequence[Raw], type: PatchType) -> Raw | None:
+        """Patch the status subresource, or return `None` if there is none."""
+        is_discovered = bool(self._resource.verbs)  # a user can construct a `Resource` too
+        is_unlisted = is_discovered and "status" not in self._resource.subresources
+        token = is_optional_request.set(is_unlisted)
+        try:
+            return await self._send(status, type=type, subresource="status")
+        except NotFound:
+            return None
+        except Forbidden:
+            # Roles omit a subresource that the CRD lacks, and the server checks them first.
+            if is_unlisted:
+                return None
+            raise
+        finally:
+            is_optional_request.reset(token)
 
 
 def _unwritten_status_fields(response: Raw, patch: Raw | Sequence[Raw]) -> list[str]:

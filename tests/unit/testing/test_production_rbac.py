@@ -233,3 +233,21 @@ def test_the_ini_option_applies_to_tests_and_to_the_fault_search(pytester):
     result = pytester.runpytest_subprocess("-p", "no:asyncio")
     result.assert_outcomes(passed=1, failed=2)
     result.stdout.fnmatch_lines(["*_ test_search _*", '*@opkit.rbac("services"*'])
+
+
+def test_a_status_that_the_class_lacks_gets_a_warning_and_no_403(event_injector, caplog):
+    registry = opkit.Registry()
+
+    @opkit.resource("shops.v1.example.com", registry=registry)
+    class Shop(opkit.Object):
+        spec: dict[str, str]
+
+    @opkit.reconcile(Shop, registry=registry)
+    async def reconcile(patch):
+        patch.status["phase"] = "Open"
+
+    op = event_injector(registry, production_rbac=True)
+    op.add("shops", "books", spec={})
+    op.settle()
+    assert [call.outcome for call in op.calls()] == ["success"]
+    assert "The API server drops status" in caplog.text
