@@ -38,6 +38,8 @@ class Defaults:
     """Whether the fault search takes words such as "paused" or "calls" for a test's declarations."""
     allows_unused_ignore: bool
     """Whether a test passes although a path in a check's `ignore` matches nothing."""
+    schema_check_follows_schedules: bool
+    """Whether `check_schema` waits for scheduled work even if it would pass without that."""
 
 
 UNDECLARED = Defaults(
@@ -54,6 +56,7 @@ UNDECLARED = Defaults(
     generates_doubtful_crds=True,
     search_reads_words=True,
     allows_unused_ignore=True,
+    schema_check_follows_schedules=False,
 )
 NEWEST = Defaults(
     version="0.4",
@@ -69,6 +72,7 @@ NEWEST = Defaults(
     generates_doubtful_crds=False,
     search_reads_words=False,
     allows_unused_ignore=False,
+    schema_check_follows_schedules=True,
 )
 DECLARABLE = (NEWEST,)
 

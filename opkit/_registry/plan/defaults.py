@@ -41,5 +41,6 @@ def defaults_lines(defaults: Defaults) -> Iterator[str]:
         "a class whose kind may be another project's": "reported" if defaults.generates_doubtful_crds else "rejected",
         "the fault search": "guesses from words" if defaults.search_reads_words else "reads no words",
         "an unused path in a test's ignore": "reported" if defaults.allows_unused_ignore else "rejected",
+        "check_schema follows schedules": "always" if defaults.schema_check_follows_schedules else "after a finding",
     }
     yield from (f"  {subject}: {behavior}" for subject, behavior in rows.items())

@@ -7,6 +7,7 @@ import fnmatch
 import functools
 import heapq
 import importlib.util
+import itertools
 import json
 import logging
 import re
@@ -19,6 +20,7 @@ from opkit._apiserver.schemas import cel_rules
 from opkit._apiserver.schemas.schema import Schema
 from opkit._core.api.body import Raw
 from opkit._core.api.patches import merged
+from opkit._core.config.defaults import DECLARATION, Defaults
 from opkit._crd.type_caches import clear_type_caches
 from opkit.errors import ApiError, OpkitError
 from opkit.testing._callers import is_user_code
@@ -48,6 +50,9 @@ from opkit.testing._schema_check.variants import (
 Replay = Callable[[int], contextlib.AbstractContextManager[tuple[Harness, Wait]]]
 """Opens a new cluster, and replays the test's steps there. The number selects other UIDs and times."""
 
+Search = Callable[[list[str], bool], Iterator[Finding]]
+"""Yields the findings, and adds remarks to a list. The flag says whether it follows the operator's schedules."""
+
 # The runs that show which values are random. With fewer, a choice among a few values often looks constant.
 _SAMPLES = 5
 _MAX_CHILDREN = 100
@@ -66,6 +71,7 @@ def check_schema(replay: Replay, source: Manifests, ignore: Collection[str], all
         raise ValueError(f"limit is the number of variants to try, and must be at least 1, not {limit!r}")
 
     seen_paths: set[str] = set()
+    has_timers = False
     with _logged_errors() as logged:
         with replay(0) as (op, _):
             example, schema = _read_example(op, source)
@@ -74,9 +80,12 @@ def check_schema(replay: Replay, source: Manifests, ignore: Collection[str], all
 
         @contextlib.contextmanager
         def new_trial(timing: Timing, variation_seed: int) -> Iterator[Trial]:
+            nonlocal has_timers
             with replay(variation_seed) as (op, wait):
                 read_state = functools.partial(snapshot, op.store, (*ignore, *_NOT_COMPARED), seen_paths=seen_paths)
-                yield Trial(op, wait, example, logged, read_state, timing)
+                trial = Trial(op, wait, example, logged, read_state, timing)
+                yield trial
+                has_timers |= trial.has_timers
             clear_type_caches()  # each replay defines the operator's classes again
             if op._remote_hosts:  # each variant could create something there
                 raise ValueError(
@@ -84,14 +93,19 @@ def check_schema(replay: Replay, source: Manifests, ignore: Collection[str], all
                 )
 
         subject = f"{example['kind']} {example['metadata']['name']}"
-        attempts, first = _try_example(new_trial, example, subject, has_only_webhooks)
         variants, left_out, untried = _choose_variants(example, schema, ignore, limit)
-        remarks = [f"No valid value was found for {summary(untried)}; try an example that has it."] if untried else []
-        findings = first.findings + _try_variants(attempts, variants, allow, remarks)
-        for twin in _twins(example, schema, first) if "collision" not in allow else ():
-            findings += attempts.add_second(twin)
 
-    findings = [finding for finding in findings if finding.problem.check not in allow]
+        def search(remarks: list[str], follows_schedules: bool) -> Iterator[Finding]:
+            attempts, first = _try_example(new_trial, example, subject, has_only_webhooks, follows_schedules)
+            twins = _twins(example, schema, first) if "collision" not in allow else ()
+            collisions = (finding for twin in twins for finding in attempts.add_second(twin))
+            found = itertools.chain(first.findings, _try_variants(attempts, variants, allow, remarks), collisions)
+            return (finding for finding in found if finding.problem.check not in allow)
+
+        findings, remarks = _run_search(search, defaults, lambda: has_timers)
+
+    if untried:
+        remarks.insert(0, f"No valid value was found for {summary(untried)}; try an example that has it.")
     unused = _describe_unused(ignore, example, schema, seen_paths)
     remarks += unused
     if cel_rules.KEYWORD in json.dumps(schema.source) and importlib.util.find_spec("cel") is None:
@@ -105,6 +119,28 @@ def check_schema(replay: Replay, source: Manifests, ignore: Collection[str], all
     if left_out:
         _warn_in_test(f"check_schema: {remarks[-1]}")
     return report
+
+
+def _run_search(search: Search, defaults: Defaults, has_timers: Callable[[], bool]) -> tuple[list[Finding], list[str]]:
+    """
+    Return the findings and remarks of a search.
+
+    An older test may have no mocks for work that is due days later. So without `use_defaults`, the search follows
+    schedules only after it has found a problem, which a schedule may explain.
+    """
+    if not defaults.schema_check_follows_schedules:
+        findings: list[Finding] = []
+        remarks: list[str] = []
+        for finding in search(remarks, False):
+            if has_timers() and not finding.is_note:
+                break
+            findings.append(finding)
+        else:
+            if has_timers():
+                remarks.append(f"The check did not wait for scheduled work; to include it, declare {DECLARATION}.")
+            return findings, remarks
+    remarks = []
+    return list(search(remarks, True)), remarks
 
 
 def _warn_in_test(message: str) -> None:
@@ -160,12 +196,15 @@ def _read_example(op: Harness, source: Manifests) -> tuple[Raw, Schema]:
     return merged(example, {"status": None}), schema  # the status may have a default
 
 
-def _try_example(new_trial: NewTrial, example: Raw, subject: str, has_only_webhooks: bool) -> tuple[Attempts, Creation]:
+def _try_example(
+    new_trial: NewTrial, example: Raw, subject: str, has_only_webhooks: bool, follows_schedules: bool
+) -> tuple[Attempts, Creation]:
     """Create the example twice, to learn what the variants are compared with. Raises an error if it does not work."""
     schedule = Schedule()
     try:
         first = create(new_trial, Timing(is_thorough=True, schedule=schedule), Variant(example))
-        if first.result.has_timers and (schedule := learn_schedule(new_trial, example, schedule)):
+        may_learn = follows_schedules or bool(_decline_reason(first))  # it may only be waiting for its first run
+        if may_learn and first.result.has_timers and (schedule := learn_schedule(new_trial, example, schedule)):
             first = create(new_trial, Timing(is_thorough=True, schedule=schedule), Variant(example))
     except ApiError as error:
         raise ValueError(f"the example is invalid, so nothing can be checked: {error}") from None
@@ -177,11 +216,7 @@ def _try_example(new_trial: NewTrial, example: Raw, subject: str, has_only_webho
         raise AssertionError(format_report(subject, 0, first.findings, []))
     if not result.was_handled and not has_only_webhooks:
         raise ValueError("no handler was called for the example; check its values, its namespace and the filters")
-    status, reason = result.conditions.get("Ready", (None, None))
-    decline_reason = result.missing.text if result.missing else result.decline_reason
-    if decline_reason := decline_reason or (
-        f"Ready=False ({reason})" if status == "False" and not first.changes else ""
-    ):
+    if decline_reason := _decline_reason(first):
         fix = "Before the check, create the objects and mocks that it needs"
         raise ValueError(f"the operator declines the example, so nothing can be checked: {decline_reason}. {fix}")
 
@@ -194,7 +229,17 @@ def _try_example(new_trial: NewTrial, example: Raw, subject: str, has_only_webho
     random_values = RandomValues()
     if not is_slow:
         random_values.learn([result.state], [quick.result.state])
-    return Attempts(example, result, new_trial, Timing(is_thorough=is_slow, schedule=schedule), random_values), first
+    timing = Timing(is_thorough=is_slow, schedule=schedule)
+    return Attempts(example, result, new_trial, timing, random_values, may_learn), first
+
+
+def _decline_reason(creation: Creation) -> str:
+    """Return why the operator has declined a new object, or "" if it has accepted it."""
+    result = creation.result
+    if stated_reason := result.missing.text if result.missing else result.decline_reason:
+        return stated_reason
+    status, reason = result.conditions.get("Ready", (None, None))
+    return f"Ready=False ({reason})" if status == "False" and not creation.changes else ""
 
 
 def _choose_variants(
@@ -223,7 +268,9 @@ def _choose_variants(
     return chosen, len(seen) - 1 - len(chosen), [field for path, field in untried.items() if path not in tried]
 
 
-def _try_variants(attempts: Attempts, variants: list[Variant], allow: set[str], remarks: list[str]) -> list[Finding]:
+def _try_variants(
+    attempts: Attempts, variants: list[Variant], allow: set[str], remarks: list[str]
+) -> Iterator[Finding]:
     """Try each variant. A finding with a new cause must show again in thorough attempts."""
     findings: list[Finding] = []
     declined: list[Variant] = []
@@ -240,9 +287,9 @@ def _try_variants(attempts: Attempts, variants: list[Variant], allow: set[str], 
         if not found and attempts.reference.was_handled and not attempts.is_applied(variant, creation):
             declined.append(variant)
         findings += found
+        yield from found
     if declined:
         remarks.append(f"Not compared, because the operator declined them or wrote nothing: {summary(declined)}.")
-    return findings
 
 
 def _twins(example: Raw, schema: Schema, first: Creation) -> Iterator[Variant]:

@@ -78,6 +78,8 @@ class Trial:
         self._failing_templates: set[str] = set()
         self.templates: set[str] = set()
         """The Pod templates that have become ready."""
+        self.has_timers = False
+        """Whether the operator has had a timer after any change."""
 
     def prepare(self) -> Result:
         """Let the operator finish the test's steps, and delete the example if the test has created it."""
@@ -256,6 +258,7 @@ class Trial:
         schedule = self._schedule
         full_state = self._own_state() if schedule else self._read_state()
         state = schedule.comparable(full_state, ticks, self._run_shapes) if schedule else full_state
+        self.has_timers |= next_timer(op) is not None
         return Result(
             key=Key(handle.resource.kind, handle.namespace or "", handle.name, handle.resource.group),
             state=state,
@@ -264,7 +267,7 @@ class Trial:
             runs={key: fields for tick in ticks for key, fields in tick.created.items()},
             periods=schedule.periods(ticks),
             may_lack_runs=not schedule.is_exact,
-            has_timers=next_timer(op) is not None,
+            has_timers=self.has_timers,
             volumes={
                 key: uid for key, uid in uids_of(op).items() if key.kind == "PersistentVolumeClaim" and key in state
             },

@@ -101,6 +101,7 @@ def test_plan_prints_as_text(plan):
           a class whose kind may be another project's: reported
           the fault search: guesses from words
           an unused path in a test's ignore: reported
+          check_schema follows schedules: after a finding
 
         1 resource, 2 controllers, 1 finalizer, 4 watches (cluster-wide or in each namespace); 3 if watches are shared
     """
