@@ -36,7 +36,7 @@ def describe(request: Attributes) -> str:
 def remedy(request: Attributes, roles: GeneratedRoles) -> str:
     """Return the change that allows a denied request."""
     verbs = [verb for verb in request.verbs if not roles.allows(request._replace(verb=verb))]
-    watched = roles.installation.listed_namespaces
+    watched = roles.installation_for(request).listed_namespaces
     is_outside = bool(watched) and request.namespace not in watched and roles.is_namespaced(request)
     call = rbac_call(request.group, request.resource, verbs, request.namespace if is_outside else None)
     if is_outside and request.namespace is None:

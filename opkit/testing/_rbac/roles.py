@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from opkit._apiserver.store import ClusterStore
+from opkit._cli.manifests.installation import Installation
 from opkit._cli.manifests.kinds import Kinds, RbacKind, kind_of
 from opkit._cli.manifests.observed import granted_rules
 from opkit._cli.manifests.options.command_line import project_installation
@@ -14,6 +15,7 @@ from opkit._cli.manifests.rules import RoleScope, Rule
 from opkit._cli.manifests.usage import UnusableUsage, Usage
 from opkit._core.api import namespace_patterns
 from opkit._registry.plan.plan import Plan
+from opkit._runtime.handlers.run import current_run
 from opkit.testing._crds import crds_of
 from opkit.testing._request_attributes import Attributes
 from opkit.testing._usage import REQUESTS
@@ -32,7 +34,10 @@ class GeneratedRoles:
     def __init__(self, plan: Plan, store: ClusterStore, folders: Sequence[Path], namespaces: Sequence[str]) -> None:
         """Read the options of the project that has the handlers in `folders`. Raises `OpkitError`."""
         installation, self.observed = project_installation(plan, folders)
+        self._production = None
+        """The project's installation, if the test watches `default` only in place of its namespaces."""
         if not namespaces and installation.listed_namespaces:
+            self._production = installation
             # Roles allow no cluster-wide watch. A test's objects are in `default`, unless it names a namespace.
             namespaces = sorted({*installation.listed_namespaces, "default"})
         self.namespaces = tuple(namespaces)
@@ -46,15 +51,26 @@ class GeneratedRoles:
         self._crd_versions: set[int] = set()
         self._custom_kinds: list[RbacKind] = []
         self._read_new_crds()
-        self._rules = self._generate()
+        self._generate_all()
 
     def allows(self, request: Attributes) -> bool:
         """Return whether the rules allow a request. They allow any while the record that they come from is made."""
-        if self._is_being_recorded or is_allowed(self._rules, request):
+        if self._is_being_recorded or is_allowed(self._rules_for(request), request):
             return True
         if self._read_new_crds():  # the names or the scope of a placeholder CRD may have been corrected
-            self._rules = self._generate()
-        return is_allowed(self._rules, request)
+            self._generate_all()
+        return is_allowed(self._rules_for(request), request)
+
+    def installation_for(self, request: Attributes) -> Installation:
+        """Return the installation whose rules apply. The test's Role in `default` is not for objects elsewhere."""
+        run = current_run.get()
+        is_for_other_namespace = run is not None and run.namespace not in (None, "default")
+        # opkit lists in each watched namespace, and one task writes the Events of all objects.
+        is_shared = request.verb in ("list", "watch") or request.plural == "events"
+        return self._production if self._production and is_for_other_namespace and not is_shared else self.installation
+
+    def _rules_for(self, request: Attributes) -> Mapping[RoleScope, Sequence[Rule]]:
+        return self._rules if self.installation_for(request) is self.installation else self._production_rules
 
     def is_namespaced(self, request: Attributes) -> bool:
         """Return whether `opkit generate` takes a request's resource to be namespaced."""
@@ -70,11 +86,15 @@ class GeneratedRoles:
     def _kinds(self) -> Kinds:
         return Kinds(self._plan.definitions, self._custom_kinds, self._plan.placeholder_crds)
 
-    def _generate(self) -> dict[RoleScope, list[Rule]]:
-        rules, _ = granted_rules(self._plan, self.installation, self._kinds(), self._usage)
+    def _generate_all(self) -> None:
+        self._rules = self._generate(self.installation)
+        self._production_rules = self._generate(self._production) if self._production else self._rules
+
+    def _generate(self, installation: Installation) -> dict[RoleScope, list[Rule]]:
+        rules, _ = granted_rules(self._plan, installation, self._kinds(), self._usage)
         # kopf posts the Events of cluster-scoped objects in its own namespace, which is `default` in a test.
         if self._plan.kopf_handlers:
-            own_events = [rule for rule in rules.get(self.installation.namespace, ()) if rule.resource == "events"]
+            own_events = [rule for rule in rules.get(installation.namespace, ()) if rule.resource == "events"]
             rules.setdefault("default", []).extend(own_events)
         return rules
 

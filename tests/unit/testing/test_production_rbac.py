@@ -29,11 +29,11 @@ def catching(request, head=RECONCILE):
 def run(event_injector, handlers, notes):
     """Return a function that runs handlers for one object, in a cluster with a Secret."""
 
-    def run(*code, make=event_injector, **options):
+    def run(*code, make=event_injector, namespace="default", **options):
         notes.clear()
         op = make(handlers(*code), production_rbac=True, **options)
         op.apply(SECRET)
-        op.add("things", "a")
+        op.add("things", "a", namespace)
         op.settle()
         return op
 
@@ -138,6 +138,11 @@ def test_the_projects_namespaces_get_roles(project, run, fix):
     rule = 'opkit.rbac("secrets", verbs=["get"])\n'
     run(rule, catching(GET))
     assert 'namespace="kube-system"' in fix(rule + catching(GET.replace("default", "kube-system")))
+
+
+def test_an_object_in_a_watched_namespace_gets_no_role_in_default(project, fix):
+    project('watch-namespace = ["shop"]')
+    assert 'namespace="default"' in fix('opkit.rbac("secrets", verbs=["get"])\n' + catching(GET), namespace="shop")
 
 
 @pytest.mark.full
