@@ -54,9 +54,7 @@ async def measure(options: Options) -> Row:
         row.add("opkit", "threads left over", "", threads - threads_before)
         seconds, _ = await asyncio.to_thread(_pytest, "--without-search")
         row.add(_PEER, "wall", "s", seconds)
-    row.notes.append(
-        f"Memory growth is the median over intervals of {_EVERY} runs, from run {first} to run {last}."
-    )
+    row.notes.append(f"Memory growth is the median over intervals of {_EVERY} runs, from run {first} to run {last}.")
     return row
 
 

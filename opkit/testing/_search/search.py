@@ -278,7 +278,7 @@ def _outcome(run: Run) -> Outcome:
     if attempt is None or not attempt.has_injected:
         return Skip(Rule.NOT_REPEATED, _failure(error)[0] if error else "the test has ended before the fault")
     if attempt.late_change and (error or attempt.unrecovered or attempt.comparison.wrong):
-        return Skip(Rule.AHEAD, f"it has made its next change too late ({attempt.late_change})")
+        return Skip(Rule.AHEAD, f"the operator is already further when the test reaches {attempt.late_change}")
     if error is not None and (skip := _inconclusive(run, attempt, error)):
         if not attempt.unrecovered:
             return skip

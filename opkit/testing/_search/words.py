@@ -12,8 +12,8 @@ from opkit.testing._cluster_state import MISSING, Difference, Path
 
 _PAUSE = re.compile(r"\b(un|auto|is)?(pause[ds]?|suspend(s|ed|ing)?|hibernat(e[ds]?|ing|ion))\b")
 _REJECTION = re.compile(
-    r"\b(invalid(ated)?|(last)?error(s|ed)?|fail(s|ed|ing|ures?)?|refus(e[ds]?|ing|al)|reject(s|ed|ing|ion)?|denied|unsupported"
-    r"|cannot|can't|must(n't)?|not ?allowed)\b"
+    r"\b(invalid(ated)?|(last)?error(s|ed)?|fail(s|ed|ing|ures?)?|refus(e[ds]?|ing|al)|reject(s|ed|ing|ion)?"
+    r"|denied|unsupported|cannot|can't|must(n't)?|not ?allowed)\b"
 )
 
 _WORD = re.compile(r"[A-Z]?[a-z]+(?:'t\b|\d+[a-z]+)?|[A-Z]+(?![a-z])")
@@ -28,7 +28,7 @@ def is_pause(edit: Difference) -> bool:
     """Return whether the test's edit changes a switch or a phase that has a word such as "paused"."""
     if edit.path[0] == "metadata" and _PAUSE.search(_words(edit.path, "")):
         return True  # such a label or annotation often only has to exist
-    return _is_switch_phase_or_condition(edit) and mentions_pause(edit)
+    return _is_switch_phase_or_condition(edit) and bool(_PAUSE.search(_words(edit.path, edit.found)))
 
 
 def is_rejection(write: Difference) -> bool:
@@ -38,6 +38,8 @@ def is_rejection(write: Difference) -> bool:
 
 def mentions_pause(edit: Difference) -> bool:
     """Return whether an edited field of any type has a word such as "paused" in its path or value."""
+    if isinstance(edit.found, bool) and re.search("pause|suspend|hibernat", edit.path[-1]):
+        return True  # a name in lower case, such as `pausereconcile`, does not show where its words end
     return bool(_PAUSE.search(_words(edit.path, edit.found)))
 
 

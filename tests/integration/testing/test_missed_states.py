@@ -75,6 +75,7 @@ GUESSES = pytest.mark.parametrize(
     [
         ({"isPaused": True}, {}, "pause-word", "spec.isPaused is True"),
         full({"hibernation": {"enabled": "on"}}, {}, "pause-word", "spec.hibernation.enabled is 'on'"),
+        full({"pausereconcile": True}, {}, "uncertain-word", "spec.pausereconcile is True; *"),
         full({"desiredState": "SUSPENDED"}, {}, "pause-word", "spec.desiredState is 'SUSPENDED'"),
         full(NEW_IMAGE, {"phase": "InvalidSpec"}, "rejection-word", "status.phase is 'InvalidSpec'"),
         full(NEW_IMAGE, {"reason": "InvalidS3Bucket"}, "rejection-word", "status.reason is 'InvalidS3Bucket'"),
