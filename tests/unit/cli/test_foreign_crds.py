@@ -104,7 +104,7 @@ def test_a_crd_does_not_leave_the_manifests_silently(write, opkit_command, part)
     assert opkit_command(*command, "--check").exit_code == 0
 
 
-@pytest.mark.full(keep=1)
+@pytest.mark.full
 @pytest.mark.parametrize(
     ("options", "is_given", "expected"),
     [

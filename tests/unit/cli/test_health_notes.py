@@ -79,6 +79,7 @@ def test_ordinary_variants_are_accepted(notes, patch):
         (condition(required=["severity"]), "requires severity"),
     ],
 )
+@pytest.mark.full(keep=3)
 def test_each_gap_of_a_served_version_has_one_note(notes, patch, text):
     (note,) = notes({}, {**patch, "name": "v2"}, {**patch, "name": "v3", "served": False})
     assert "v2 of the CRD shops.example.com" in note

@@ -47,6 +47,7 @@ def create(opkit_command, folder, monkeypatch):
 
 @TEMPLATES
 @pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.full(keep=4)
 def test_project_reconciles_its_sample(create, opkit_command, event_injector, kind, options):
     create("--kind", kind, *options)
     for command in (["check"], ["generate", "--check"]):

@@ -58,6 +58,7 @@ def shop_class(model, registry):
 @pytest.mark.parametrize(
     ("model", "way"), [*itertools.product(WITH_DEFAULTS, ["assign", "edit"]), (Required, "assign")]
 )
+@pytest.mark.full(keep=2)
 def test_a_model_need_not_know_the_health_fields(event_injector, registry, caplog, model, way):
     Shop = shop_class(model, registry)
     seen = []

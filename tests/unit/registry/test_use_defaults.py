@@ -26,6 +26,7 @@ def registry():
 
 
 @pytest.mark.parametrize("source", [LINE + HANDLER, HANDLER + LINE, LINE + HANDLER + LINE, HANDLER + "import common"])
+@pytest.mark.full(keep=2)
 def test_the_declaration_applies_wherever_it_stands(event_injector, tmp_path, source):
     (tmp_path / "common.py").write_text(f"import opkit\n{LINE}")
     (tmp_path / "handlers.py").write_text(f"import opkit\n{source}")

@@ -122,6 +122,7 @@ def test_a_spec_write_changes_only_the_edit(event_injector, registry, way):
 
 @pytest.mark.parametrize("rejected", [[], [{"name": "c", "weight": "auto"}], [7]], ids=["valid", "field", "item"])
 @pytest.mark.parametrize("way", STATUS_WRITES)
+@pytest.mark.full(keep=3)
 def test_a_status_write_changes_only_the_edit(event_injector, registry, way, rejected):
     def act(route, patch, cluster):
         route.status.rules[0].weight = 5

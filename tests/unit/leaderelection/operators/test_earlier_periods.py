@@ -100,7 +100,7 @@ WRITES = {
 
 
 @pytest.mark.parametrize("verb", WRITES)
-@pytest.mark.full(keep=8)
+@pytest.mark.full(keep=2)
 def test_cluster_rejects_the_write(story, registry, verb):
     @opkit.reconcile(*WEBAPPS, owns=["configmaps"], registry=registry)
     async def reconcile(cluster):

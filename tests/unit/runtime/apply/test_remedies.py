@@ -67,6 +67,7 @@ def run_twice(registry, event_injector):
 
 @each_write
 @pytest.mark.parametrize("child", [pod(), pod(workingDir=None), job()], ids=["pod", "pod with None", "job"])
+@pytest.mark.full(keep=2)
 def test_an_immutable_spec_is_explained_without_dry_runs(run_twice, write, child, mocker):
     op = run_twice(child, write, lambda spec: main_container(spec).update(args=["b"]))
     patches = mocker.spy(op.store, "patch")
@@ -85,6 +86,7 @@ def test_an_immutable_spec_is_explained_without_dry_runs(run_twice, write, child
     ],
     ids=["image", "suspend"],
 )
+@pytest.mark.full(keep=2)
 def test_a_change_that_the_next_apply_reverts_is_logged_once(run_twice, write, child, admit, path, caplog):
     op = run_twice(child, write, admit)
     op.delete((f"{child['kind'].lower()}s", "web"))

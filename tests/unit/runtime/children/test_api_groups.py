@@ -56,6 +56,7 @@ def restore_child(op, *, namespace="default", operator="opkit", kind="Database.p
 
 @each_method
 @pytest.mark.parametrize("options", [{}, {"adopt": None, "is_declared": True}], ids=["adopt=False", "0.4"])
+@pytest.mark.full(keep=2)
 def test_only_an_owner_in_the_same_group_gets_an_orphan(start, method, options):
     op = start(method, **options)
     add_database(op, POSTGRES)

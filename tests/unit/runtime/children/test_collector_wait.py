@@ -101,6 +101,7 @@ def test_the_job_starts_once_after_the_other_children(event_injector, registry, 
 
 
 @pytest.mark.opkit_faults
+@pytest.mark.full
 def test_no_fault_starts_a_second_job(event_injector, registry):
     @opkit.reconcile(*APPS, owns=["jobs.batch"], registry=registry)
     async def reconcile():

@@ -97,6 +97,7 @@ def apply(cluster, meta):
 
 @pytest.mark.parametrize("own", [every_mark("own"), {part: {"team": "own"} for part in PARTS}], ids=["all", "none"])
 @pytest.mark.parametrize("update", [replace, patch_maps, patch_keys, merge, apply])
+@pytest.mark.full(keep=2)
 def test_an_existing_object_keeps_its_own_marks(start, update, own):
     op = start(lambda cluster, body: update(cluster, inherited(body)))
     child = op.add(manifest(**own))

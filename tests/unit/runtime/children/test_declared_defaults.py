@@ -96,6 +96,7 @@ def test_an_explicit_argument_wins_without_a_warning(start, method, is_declared,
 
 @each_owning_method
 @pytest.mark.parametrize("name", ["a", "b"])
+@pytest.mark.full(keep=2)
 def test_an_orphan_goes_only_to_an_owner_with_the_same_name(start, method, name):
     op = start(method)
     first = add_app(op)
@@ -124,6 +125,7 @@ def test_an_apply_keeps_the_origin_of_a_synced_child(start, registry, manager):
 
 @each_method
 @pytest.mark.parametrize("state", ["created", "adopted", "released"])
+@pytest.mark.full(keep=4)
 def test_adding_the_declaration_rewrites_no_child(start, registry, method, state):
     op = start(method, is_declared=False)
     if state == "adopted" and method != "create_only":
@@ -158,6 +160,7 @@ def test_a_restart_sends_no_apply(start, method):
 
 @each_owning_method
 @pytest.mark.parametrize("case", ["declared", "recreated owner", "clone", "adopt=False", "adopt=True"])
+@pytest.mark.full(keep=6)
 def test_a_released_child_stays_released_when_its_annotations_are_rolled_back(start, method, case):
     op = start(method, adopt={"adopt=False": False, "adopt=True": True}.get(case), is_declared=case != "adopt=False")
     app = add_app(op)
@@ -211,7 +214,7 @@ def test_an_interrupted_adoption_does_not_look_like_a_release(start):
 @pytest.mark.parametrize("adopt", [None, False])
 @pytest.mark.parametrize("has_managers", [False, True])
 @pytest.mark.parametrize("is_owner_first", [False, True])
-@pytest.mark.full(keep=12)
+@pytest.mark.full(keep=3)
 def test_a_clone_owns_the_children_that_were_restored_with_it(start, method, adopt, has_managers, is_owner_first):
     op = start(method, adopt=adopt)
     add_app(op)

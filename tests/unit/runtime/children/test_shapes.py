@@ -169,7 +169,7 @@ def history(seed):
 
 @pytest.mark.rule("7.25")
 @pytest.mark.parametrize("seed", seeds(40))
-@pytest.mark.full(keep=4)
+@pytest.mark.full(keep=2)
 def test_shapes_skip_exactly_what_the_full_comparison_skips(seed, monkeypatch, mocker):
     skip = mocker.spy(Unchanged, "skip")
     with_shapes = history(seed)
@@ -214,6 +214,7 @@ def typed_config(name):
         pytest.param(typed_config, None, id="model"),
     ],
 )
+@pytest.mark.full(keep=2)
 def test_a_known_shape_halves_the_work(syncing, monkeypatch, child, group):
     children = [None, *(child(f"c{number}") for number in range(20))]
     op = syncing(lambda name: children, ["a"], group=group)

@@ -125,6 +125,7 @@ def assert_restart_changes_nothing(op, app):
 
 @reporting
 @pytest.mark.parametrize("mode", MODES)
+@pytest.mark.full(keep=3)
 def test_each_result_is_reported_in_one_request_and_ends_with_a_fix(start, mode):
     op, app = start()
     op.modify_status(app, {"conditions": [*op.get(app).status["conditions"], OTHER]})
@@ -440,7 +441,7 @@ def final_health(spec):
 
 
 @sharing
-@pytest.mark.full(keep=8)
+@pytest.mark.full(keep=2)
 @pytest.mark.parametrize("seed", range(300))
 def test_health_is_never_wrong_despite_faults_and_a_second_controller(registry, injector, seed):
     rng = random.Random(seed)

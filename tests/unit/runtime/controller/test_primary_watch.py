@@ -17,6 +17,7 @@ async def nothing(): ...
 
 
 @pytest.mark.parametrize("metadata_only", [False, True])
+@pytest.mark.full(keep=2)
 def test_all_selectors_apply(registry, start, metadata_only):
     seen = set()
     watch = opkit.watch("secrets", label_selector="a", field_selector="type=ours", metadata_only=metadata_only)
@@ -43,6 +44,7 @@ def test_all_selectors_apply(registry, start, metadata_only):
 @pytest.mark.parametrize("metadata_only", [False, True])
 @pytest.mark.parametrize("policy", ["keep", "detach", "finalize"])
 @pytest.mark.parametrize("change", [{"metadata": {"labels": None}}, {"spec": {"unschedulable": False}}])
+@pytest.mark.full(keep=3)
 def test_leaving_either_selector_follows_the_policy(registry, event_injector, metadata_only, policy, change):
     watch = opkit.watch(
         "nodes", label_selector="a", field_selector="spec.unschedulable=true", metadata_only=metadata_only

@@ -71,6 +71,7 @@ def count_listed(op, mocker, *, has_only_roles=False):
 @pytest.mark.parametrize("status", [403, 404])
 @pytest.mark.parametrize("namespaces", [None, TWO_NAMESPACES], ids=["cluster", "namespaces"])
 @pytest.mark.parametrize("step", ["deletion", "adoption"])
+@pytest.mark.full(keep=2)
 def test_a_failed_list_is_retried_with_its_reason(start, service, status, namespaces, step):
     op = start(**({"namespaces": namespaces} if namespaces else {}))
     create(op, bucket="photos")
@@ -98,6 +99,7 @@ def test_a_failed_list_is_retried_with_its_reason(start, service, status, namesp
         ("exists", "imported", None, "waits"),
     ],
 )
+@pytest.mark.full(keep=2)
 def test_a_namespace_that_stays_forbidden(start, service, forbid_trial, mocker, namespace, origin, defaults, result):
     op = start(defaults=defaults, namespaces=TWO_NAMESPACES)
     app = create(op) if origin == "created" else add_imported(op, service.create("manual"))
@@ -164,7 +166,7 @@ def test_a_404_allows_a_deletion_only_if_the_crd_is_gone(with_delete_handler, se
 @pytest.mark.parametrize(
     "options", [{}, {"selector": "!other", "defaults": "0.4"}, {"namespaces": TWO_NAMESPACES}], ids=str
 )
-@pytest.mark.full(keep=3)
+@pytest.mark.full(keep=2)
 def test_adopting_and_deleting_one_by_one_lists_few_objects(start, service, mocker, interval, options):
     names = [f"app-{number}" for number in range(50)]
     op = start(**options)
@@ -198,6 +200,7 @@ def test_deletions_in_several_namespaces_share_their_lists(start, service, mocke
 
 @pytest.mark.rule("24.15")
 @pytest.mark.parametrize(("namespaces", "seconds"), [(1, 0.05), (3, 0.2), (3, 5), (20, 40)])
+@pytest.mark.full(keep=2)
 def test_adoptions_and_deletions_in_a_row_list_each_object_a_few_times(start, service, mocker, namespaces, seconds):
     op = start(namespaces=[f"team-{number}" for number in range(namespaces)])
     op.drain()
@@ -219,6 +222,7 @@ def test_adoptions_and_deletions_in_a_row_list_each_object_a_few_times(start, se
 @pytest.mark.rule("24.11", "24.15")
 @pytest.mark.parametrize("has_only_roles", [False, True])
 @pytest.mark.parametrize("namespace", ["trial", "unwatched"])
+@pytest.mark.full(keep=2)
 def test_a_cluster_wide_list_changes_no_decision(start, service, mocker, namespace, has_only_roles):
     op = start(selector="!other", namespaces=TWO_NAMESPACES)
     *earlier, app = [create(op, f"app-{number}") for number in range(3)]
@@ -251,6 +255,7 @@ def test_many_namespaces_are_listed_at_once(start, service):
 @pytest.mark.parametrize("watch", ["works", "expired", "hangs"])
 @pytest.mark.parametrize("namespace", TWO_NAMESPACES)
 @pytest.mark.parametrize("is_holder_gone", [False, True])
+@pytest.mark.full(keep=3)
 def test_a_continued_list_shows_each_change_before_a_deletion(start, service, watch, namespace, is_holder_gone):
     op = start(selector="!other", namespaces=TWO_NAMESPACES)
     first, second, *_ = [create(op, f"app-{number}") for number in range(13)]

@@ -40,6 +40,7 @@ def follow(op, app, message):
 @pytest.mark.rule("25.8")
 @pytest.mark.parametrize("spec", [{}, {"bucket": "photos"}, {"readsStatus": True}], ids=str)
 @pytest.mark.parametrize("is_reconciled", [False, True])
+@pytest.mark.full(keep=2)
 def test_removing_the_record_hands_nothing_over(start, service, spec, is_reconciled):
     op, app = restore_elsewhere(start, "0.4", **spec)
     annotate(op, app, None)
@@ -96,6 +97,7 @@ def test_the_mark_hands_a_resource_over(start, service, defaults, is_reconciled)
 @with_both_defaults
 @pytest.mark.parametrize("original", ["recorded", "lost its record", "lost its status"])
 @pytest.mark.parametrize("claim", ["none", "status", "adopt"])
+@pytest.mark.full(keep=4)
 def test_the_mark_gives_no_access_to_the_resource_of_another_object(start, service, defaults, original, claim):
     op = start(defaults=defaults)
     app = create(op, bucket="photos")
@@ -146,6 +148,7 @@ def test_the_old_object_keeps_a_resource_that_was_handed_over(start, service, de
 @pytest.mark.rule("25.8")
 @pytest.mark.parametrize("state", ["created", "creating", "marked"])
 @pytest.mark.parametrize("is_reconciled", [False, True])
+@pytest.mark.full(keep=2)
 def test_an_id_that_another_client_writes_gives_no_right(start, service, state, is_reconciled):
     foreign = service.create("of another cluster")
     service.faults = [(TimeoutError(), False)] if state == "creating" else []
@@ -186,7 +189,7 @@ def test_only_the_operator_can_update_an_id_with_several_fields(event_injector, 
 @pytest.mark.rule("25.8")
 @pytest.mark.parametrize("spec", [{}, {"bucket": "photos"}], ids=["created", "adopted"])
 @pytest.mark.opkit_faults
-@pytest.mark.full(keep=1)
+@pytest.mark.full
 def test_no_fault_costs_an_object_its_right(start, service, spec):
     if spec:
         service.create("photos")
@@ -202,6 +205,7 @@ def test_no_fault_costs_an_object_its_right(start, service, spec):
 @pytest.mark.rule("24.2")
 @with_both_defaults
 @pytest.mark.parametrize("handover", ["mark", "removed record"])
+@pytest.mark.full(keep=2)
 def test_clearing_an_imported_id_warns_of_the_second_resource(start, service, defaults, handover):
     op, app = restore_elsewhere(start, defaults)
     mark(op, app) if handover == "mark" else annotate(op, app, None)

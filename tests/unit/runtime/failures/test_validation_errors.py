@@ -99,7 +99,7 @@ def output(event_injector, registry, caplog):
     return output
 
 
-@pytest.mark.full(keep=12)
+@pytest.mark.full(keep=3)
 @pytest.mark.parametrize("report", REPORTS)
 @pytest.mark.parametrize("case", INPUTS)
 def test_a_handlers_error_keeps_only_the_field_and_the_reason(reconcile, output, case, report):
@@ -257,6 +257,7 @@ def test_an_ordinary_dict_with_similar_keys_stays(reconcile, output):
 
 @pytest.mark.parametrize("field", ["port", "password", "account"])
 @pytest.mark.parametrize("role", ["secondary", "get", "on_invalid"])
+@pytest.mark.full(keep=2)
 def test_other_typed_reads_do_not_reveal_the_input(event_injector, registry, reconcile, caplog, role, field):
     @opkit.resource(*WEBAPPS, kind="WebApp", crd=False, registry=registry)
     class App(opkit.Object):

@@ -35,6 +35,7 @@ def long_runs(caplog):
         *((where, 900, [900]) for where in ("decorator", "constructor", "startup")),
     ],
 )
+@pytest.mark.full(keep=2)
 def test_a_handler_times_out_unless_the_program_says_otherwise(event_injector, registry, where, timeout, durations):
     opkit.use_defaults("0.4", registry)
     opkit.reconcile(APPS, registry=registry, **({"timeout": timeout} if where == "decorator" else {}))(hang)
@@ -159,6 +160,7 @@ async def list_secrets_async(spec, api: kubernetes_asyncio.client.ApiClient):
     ("is_declared", "options", "result"),
     [(False, {}, ("success", 100)), (True, {}, ("failure", 70)), (True, {"_request_timeout": 200.0}, ("success", 100))],
 )
+@pytest.mark.full(keep=2)
 def test_an_injected_clients_request_times_out(event_injector, registry, handler, is_declared, options, result):
     if is_declared:
         opkit.use_defaults("0.4", registry)

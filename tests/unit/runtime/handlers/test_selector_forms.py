@@ -51,6 +51,7 @@ def test_declarations(registry, selector):
     ("selector", "names"),
     [*((form, ["a"]) for form in FORMS), *((form, ["a", "b"]) for form in ("", {}, V1LabelSelector()))],
 )
+@pytest.mark.full(keep=2)
 def test_cluster_list(event_injector, registry, selector, names):
     @opkit.reconcile("apps.v1.example.com", registry=registry)
     def reconcile(cluster, patch):

@@ -101,7 +101,7 @@ def test_a_default_that_erases_a_value_is_logged_once(registry, warned, stored, 
         (Status, {"phase": "Pending", "runningVersion": None}, []),
     ],
 )
-@pytest.mark.full(keep=10)
+@pytest.mark.full(keep=2)
 def test_a_default_in_a_dump_that_erases_a_value_is_logged_once(
     registry, warned, has_class, write, model, dump, fields
 ):

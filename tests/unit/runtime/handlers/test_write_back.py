@@ -182,6 +182,7 @@ def edit_randomly(group, index):
 
 @pytest.mark.parametrize("model", [Group, DataGroup, DictGroup])
 @pytest.mark.parametrize("route", ROUTES)
+@pytest.mark.full(keep=6)
 def test_editing_a_model_has_the_same_result_as_editing_its_json(written, route, model):
     rng = random.Random(f"{SEED} {route} {model.__name__}")
     groups = [random_group(rng) for _ in range(8)]
@@ -219,6 +220,7 @@ def test_a_webhook_can_store_defaults_and_normalized_values(registry, event_inje
 
 
 @pytest.mark.parametrize("route", ROUTES)
+@pytest.mark.full(keep=2)
 def test_kubernetes_models_keep_their_quantities_and_unknown_fields(written, route):
     k8s = pytest.importorskip("kubernetes", minversion="37").client
 

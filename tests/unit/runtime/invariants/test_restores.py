@@ -31,7 +31,7 @@ def test_ownership_survives_restores_and_reinstallations(seed, defaults, caplog)
 @pytest.mark.rule("24.9", "24.10", "24.11")
 @pytest.mark.parametrize("seed", seeds(80))
 @pytest.mark.parametrize("defaults", DEFAULTS)
-@pytest.mark.full(keep=6)
+@pytest.mark.full(keep=2)
 def test_only_its_owner_deletes_a_bucket_despite_lost_records_and_failed_lists(seed, defaults, caplog):
     caplog.set_level(logging.CRITICAL, "opkit")
     with contextlib.closing(BucketWorld(seed, defaults)) as world:

@@ -13,7 +13,7 @@ from tests.unit.runtime.invariants.world import DEFAULTS
 @pytest.mark.rule("7.3", "7.28", "7.34", "8.9", "18.5", "18.8")
 @pytest.mark.parametrize("seed", seeds(48))
 @pytest.mark.parametrize("defaults", DEFAULTS)
-@pytest.mark.full(keep=12)
+@pytest.mark.full(keep=3)
 def test_no_write_undoes_another_clients_change(seed, defaults, caplog):
     caplog.set_level(logging.CRITICAL, "opkit")  # the trace says more, and failed runs are expected
     with contextlib.closing(SecondClientWorld(seed, defaults)) as world:

@@ -157,7 +157,7 @@ def play(event_injector, seed, defaults, *, has_neighbor):
 @pytest.mark.rule("13.5", "13.33")
 @pytest.mark.parametrize("seed", seeds(16))
 @pytest.mark.parametrize("defaults", DEFAULTS)
-@pytest.mark.full(keep=4)
+@pytest.mark.full(keep=2)
 def test_a_neighbor_changes_nothing_for_a_team(event_injector, seed, defaults, caplog):
     caplog.set_level(logging.CRITICAL, "opkit")  # failed runs are expected
     alone = play(event_injector, seed, defaults, has_neighbor=False)

@@ -116,6 +116,7 @@ def count_done(op, count):
 @pytest.mark.rule("13.6")
 @pytest.mark.parametrize("status", [403, 500])
 @pytest.mark.parametrize("relation", ["mapper", "names", "owns", "prunes"])
+@pytest.mark.full(keep=2)
 def test_an_object_runs_again_only_after_the_lists_that_it_needs(start, registry, failures, relation, status):
     declare_reader(registry, relation)
     op = start(6, status)

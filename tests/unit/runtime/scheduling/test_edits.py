@@ -39,7 +39,7 @@ def failing(start, registry):
 
 
 @pytest.mark.parametrize("part", EDITS)
-@pytest.mark.full(keep=4)
+@pytest.mark.full(keep=2)
 def test_every_correction_runs_soon(failing, part):
     resource, edit = EDITS[part]
     op, target, runs = failing(resource)
@@ -77,6 +77,7 @@ def test_heartbeats_neither_end_the_backoff_nor_hide_a_correction(failing, part,
     assert runs[-1]
 
 
+@pytest.mark.full(keep=2)
 def test_a_handlers_writes_through_another_client_back_off(failing):
     def write(op, runs):
         if not runs[-1]:

@@ -130,7 +130,7 @@ def test_a_failure_keeps_its_backoff(run):
 @pytest.mark.parametrize("interval", [0.7, 60])
 @pytest.mark.parametrize("style", ["generated", "fixed", "graceful", "synced", "kept", "deleted by others"])
 @pytest.mark.parametrize("resource", ["pods", pytest.param("jobs", marks=pytest.mark.full)])
-@pytest.mark.full(keep=4)
+@pytest.mark.full(keep=2)
 def test_a_pool_that_replaces_finished_children_is_no_loop(event_injector, registry, caplog, resource, style, interval):
     def runner(name):
         meta = {"generateName": "ci-"} if style in ("generated", "kept", "deleted by others") else {"name": name}

@@ -18,6 +18,7 @@ REJECTING = {
 
 @pytest.mark.parametrize("option", REJECTING)
 @pytest.mark.parametrize("place", ["references", "watch in references", "watch in secondary", "watch in owns"])
+@pytest.mark.full(keep=4)
 def test_a_filter_rejects_its_own_events(event_injector, registry, place, option):
     filters = {option: REJECTING[option]}
     watch = opkit.watch("secrets", **filters)

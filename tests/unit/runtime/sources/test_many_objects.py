@@ -30,6 +30,7 @@ def declare_relation(registry, relation):
 
 
 @pytest.mark.parametrize("relation", ["named", "selected", "mapped", "chained", "owned"])
+@pytest.mark.full(keep=3)
 def test_a_read_by_name_costs_the_same_among_many(start, registry, relation):
     declare_relation(registry, relation)
     costs = {}

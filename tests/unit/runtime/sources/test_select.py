@@ -164,6 +164,7 @@ def test_a_forbidden_namespace_fails_only_the_object_that_names_it(event_injecto
         ({"selector": "n"}, {"protect": True}, "protect=True can't be combined"),
     ],
 )
+@pytest.mark.full(keep=3)
 def test_a_mistake_fails_only_its_object(event_injector, registry, ref, options, cause):
     op = event_injector(declare(registry, **options))
     add_app(op, ref)
@@ -344,6 +345,7 @@ def change_something(op, rng):
 
 @pytest.mark.parametrize("seed", seeds(5))
 @pytest.mark.usefixtures("either_cache")
+@pytest.mark.full(keep=2)
 def test_every_object_ends_with_its_current_matches(event_injector, reader, seed):
     rng = random.Random(seed)
     op = event_injector(reader, **rng.choice([{}, {"namespaces": NAMESPACES}]))

@@ -77,6 +77,7 @@ def test_a_typo_does_not_hold_the_cleanup_of_another_team(event_injector, regist
 @pytest.mark.parametrize("has_cleanup", [True, False])
 @pytest.mark.parametrize("watched", [[], ["team-a", "team-b", "platform"]])
 @pytest.mark.parametrize("place", ["team-a", "platform"])
+@pytest.mark.full(keep=2)
 def test_a_broken_referrer_keeps_its_secret_across_a_restart(event_injector, registry, place, watched, has_cleanup):
     op = event_injector(declare(registry, has_cleanup=has_cleanup), namespaces=watched)
     secret = op.add("secrets", "login", place)

@@ -150,6 +150,7 @@ def test_a_value_that_is_not_json_is_left_out(operator, is_late):
 @pytest.mark.rule("7.35")
 @pytest.mark.parametrize("way", ["argument", "list", "late", "no subresource", "other error condition"])
 @pytest.mark.parametrize("invalid", [{"phase": "Queued"}, {"note": {1}}], ids=["rejected", "not json"])
+@pytest.mark.full(keep=2)
 def test_a_partly_stored_status_announces_no_success(operator, way, invalid):
     listed = {"conditions": [{"type": "Ready", "status": "True"}]} if way == "list" else {}
     op = operator(

@@ -124,6 +124,7 @@ def test_own_writes_are_no_conflict_and_need_no_read(start):
 
 @pytest.mark.rule("7.28", "7.35")
 @pytest.mark.parametrize("is_kept", [False, True])
+@pytest.mark.full(keep=2)
 def test_a_spec_is_never_half_written(start, is_kept):
     received = []
 
@@ -170,6 +171,7 @@ def test_conditions_in_the_patch_are_a_list_like_any_other(start):
 
 @pytest.mark.parametrize("model", [Status, PlainStatus])
 @pytest.mark.parametrize("is_assigned", [False, True])
+@pytest.mark.full(keep=4)
 def test_a_models_defaults_yield_without_a_second_run(start, model, is_assigned):
     async def reconcile(patch):
         await asyncio.sleep(1)
@@ -196,6 +198,7 @@ class Shared(pydantic.BaseModel):
 
 
 @pytest.mark.parametrize("counts", [{"counts": {"theirs": 1}}, {}])
+@pytest.mark.full(keep=2)
 def test_assigning_a_map_or_model_in_edit_status_keeps_concurrent_changes_to_its_other_fields(start, counts):
     async def reconcile(patch):
         await asyncio.sleep(1)
@@ -237,6 +240,7 @@ def test_a_field_that_the_handler_sets_wins(start):
 @pytest.mark.rule("7.10")
 @pytest.mark.parametrize("has_labels", [False, True])
 @pytest.mark.parametrize("is_kept", [False, True])
+@pytest.mark.full(keep=4)
 def test_a_resource_version_guards_the_status(start, has_labels, is_kept):
     async def reconcile(meta, status, patch, conditions):
         if status["count"] % 2:
@@ -260,6 +264,7 @@ def test_a_resource_version_guards_the_status(start, has_labels, is_kept):
 
 
 @pytest.mark.parametrize("is_permanent", [False, True])
+@pytest.mark.full(keep=2)
 def test_the_handler_runs_again_whatever_it_has_asked_for(start, is_permanent):
     async def reconcile(status, patch):
         await asyncio.sleep(1)

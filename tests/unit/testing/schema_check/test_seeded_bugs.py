@@ -275,7 +275,7 @@ def child_without_an_owner(make, is_buggy):
 
 
 @pytest.mark.parametrize(("case", "check", "report"), CASES)
-@pytest.mark.full(keep=10)
+@pytest.mark.full(keep=6)
 def test_finds_the_bug(event_injector, case, check, report):
     op, example = case(partial(start, event_injector), True)
     with pytest.raises(AssertionError) as error:
@@ -285,7 +285,7 @@ def test_finds_the_bug(event_injector, case, check, report):
 
 
 @pytest.mark.parametrize(("case", "check", "report"), CASES)
-@pytest.mark.full(keep=10)
+@pytest.mark.full(keep=6)
 def test_passes_the_twin(event_injector, case, check, report):
     op, example = case(partial(start, event_injector), False)
     assert op.check_schema(example).startswith("check_schema found no problems")

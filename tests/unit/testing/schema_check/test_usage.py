@@ -59,6 +59,7 @@ def test_the_report_names_the_variant_the_line_and_the_fix(event_injector):
     ]
 
 
+@pytest.mark.full
 def test_one_cause_is_reported_once_and_always_alike(event_injector):
     op = start(event_injector, SCHEMA, ignores_edits)
     report = report_of(op)
