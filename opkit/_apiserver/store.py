@@ -121,8 +121,7 @@ class ClusterStore:
         """Return all served resources, in every version."""
         # Cached, because the resources are requested often and rarely change. A changed CRD produces a new Kind.
         if (kinds := self.kinds()) != self._resources[0]:
-            endpoints = (kind.endpoint(version) for kind in kinds for version in kind.served_versions)
-            self._resources = (kinds, [endpoint.resource() for endpoint in endpoints if endpoint is not None])
+            self._resources = (kinds, [resource for kind in kinds for resource in kind.resources])
         return self._resources[1]
 
     def kind_at(self, key: Key) -> Kind | None:

@@ -6,6 +6,7 @@ These kinds have no controllers here: a Deployment creates no Pods.
 
 from __future__ import annotations
 
+import functools
 from collections.abc import Iterator, Mapping
 
 from opkit._apiserver.kinds.kind import ALL_VERBS, METADATA_FIELDS, Conversion, Kind, KindVersion
@@ -81,8 +82,13 @@ _FIELDS: Mapping[str, tuple[str, ...]] = {
 }
 
 
-def builtin_kinds() -> Iterator[Kind]:
-    """Yield a new `Kind` for each built-in kind, so that two simulated API servers share no state."""
+@functools.cache
+def builtin_kinds() -> tuple[Kind, ...]:
+    """Return the built-in kinds. They are immutable, so all simulated API servers share them."""
+    return tuple(_describe_kinds())
+
+
+def _describe_kinds() -> Iterator[Kind]:
     for resource in BUILTIN_RESOURCES:
         if not resource.is_simulated:
             continue

@@ -85,7 +85,7 @@ class KindVersion:
         return "status" in self.subresources
 
 
-@dataclasses.dataclass(frozen=True, slots=True, eq=False)
+@dataclasses.dataclass(frozen=True, eq=False)
 class Kind:
     """
     Describe a Kubernetes kind: its names, versions and verbs.
@@ -138,6 +138,12 @@ class Kind:
         """Return the served versions, preferred first."""
         names = [version.name for version in self.versions if version.served]
         return sorted(names, key=version_rank, reverse=True)
+
+    @functools.cached_property
+    def resources(self) -> tuple[Resource, ...]:
+        """Describe this kind in each served version, the preferred first."""
+        endpoints = map(self.endpoint, self.served_versions)
+        return tuple(endpoint.resource() for endpoint in endpoints if endpoint is not None)
 
     def endpoint(self, version: str) -> Endpoint | None:
         """Return this kind in one API version, or `None` if that version is not served."""
