@@ -9,6 +9,7 @@ op = sample.op
 shop = sample.shop
 
 
+@pytest.mark.full(keep=2)
 def test_a_website_removes_only_its_own_entry(op, shop):
     rival = op.add("websites", "rival", spec=SHOP)
     op.advance(A_WHILE)

@@ -150,6 +150,7 @@ def test_an_edited_template_is_replaced_only_by_force(generate, folder):
 
 
 @pytest.mark.parametrize("name", ["chart/templates/_helpers.tpl", "chart/values.schema.json", CRD])
+@pytest.mark.full(keep=2)
 def test_a_users_file_in_the_way_is_never_replaced(generate, write, folder, name):
     write({name: "mine"})
     before = contents(folder)
@@ -255,7 +256,7 @@ def test_edited_values_decide_what_is_reported(generate, folder):
         ((', namespace_selector="team"', ""), ("", ""), None),
     ],
 )
-@pytest.mark.full(keep=1)
+@pytest.mark.full
 def test_a_webhook_that_loses_namespaces_is_reported(generate, write, resource, before, after, lost):
     for number, (arguments, namespaces) in enumerate((before, after)):
         write({f"v{number}/handlers.py": TYPED + validate(resource + arguments)})

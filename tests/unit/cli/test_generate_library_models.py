@@ -75,6 +75,7 @@ READS_POD = "import opkit, kubernetes.client as k8s\ndef read(body: k8s.V1Pod | 
     ],
     ids=["spec", "decorator", "parameter", "union", "filter", "filter of a watch"],
 )
+@pytest.mark.full(keep=2)
 def test_the_image_installs_the_client_whose_models_are_used(write, opkit_command, lines):
     write(handlers=lines)
     opkit_command("generate", "dockerfile")

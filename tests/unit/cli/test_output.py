@@ -52,6 +52,7 @@ def test_explain_escapes_the_names_of_owners(opkit_command, monkeypatch):
         ("status --url", "ftp://shop?password=a@hunter2", "needs a URL"),
     ],
 )
+@pytest.mark.full(keep=2)
 def test_a_rejected_address_is_shown_without_its_password(opkit_command, write, command, address, message):
     write(handlers='import opkit\n@opkit.reconcile("v1", "configmaps")\ndef reconcile(): pass\n')
     result = opkit_command(*command.split(), address)

@@ -18,6 +18,7 @@ def generate(write, opkit_command):
 
 @pytest.mark.rule("21.3")
 @pytest.mark.parametrize("name", ["config/kustomization.yaml", "config/rbac.yaml", "config/monitoring.yaml", CRD])
+@pytest.mark.full(keep=2)
 def test_a_users_manifest_is_replaced_only_by_force(generate, write, folder, name):
     write({name: "mine: true"})
     result = generate("--allow-breaking")

@@ -82,7 +82,7 @@ def test_apply_does_not_recreate_the_deleted_reconciled_object(event_injector, r
 @pytest.mark.rule("7.10")
 @pytest.mark.parametrize("is_async", [True, False], ids=["async", "sync"])
 @pytest.mark.parametrize("call", CALLS)
-@pytest.mark.full(keep=4)
+@pytest.mark.full(keep=2)
 def test_cluster_writes_by_name_do_not_reach_a_recreated_object(event_injector, registry, call, is_async):
     refused = []
 

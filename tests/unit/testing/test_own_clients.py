@@ -128,7 +128,7 @@ def configmaps(op):
 
 @pytest.mark.parametrize("where", HANDLERS)
 @pytest.mark.parametrize("how", CONNECT)
-@pytest.mark.full(keep=7)
+@pytest.mark.full(keep=2)
 def test_a_client_reaches_the_simulated_cluster(start, how, where):
     op, _ = start(connect(how), HANDLERS[where])
     op.settle()

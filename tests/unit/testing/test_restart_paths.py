@@ -29,6 +29,7 @@ def url_of(name):
 @pytest.mark.parametrize(
     "path", ["src/main.py", "../src/main.py", "../tests/./../src/main.py", "../link/main.py", "../link/../src/main.py"]
 )
+@pytest.mark.full(keep=2)
 def test_a_restart_imports_each_module_once(event_injector, tmp_path, monkeypatch, notes, path):
     source = tmp_path / "src"
     source.mkdir()

@@ -77,6 +77,7 @@ def test_the_name_and_annotation_of_a_bound_argument_do_not_matter(reconciled):
         opkit.shutdown,
     ],
 )
+@pytest.mark.full(keep=2)
 def test_every_handler_type_keeps_bound_arguments_and_defaults(event_injector, declare):
     registry, seen = opkit.Registry(), set()
 

@@ -56,7 +56,7 @@ def scene(registry, event_injector):
 
 
 @pytest.mark.parametrize("case", CASES.values(), ids=CASES)
-@pytest.mark.full(keep=5)
+@pytest.mark.full(keep=2)
 def test_a_colliding_edit_is_reverted_and_an_unrelated_one_is_kept(scene, case, caplog):
     op = scene.start(case.child)
     scene.edit(case.unrelated)

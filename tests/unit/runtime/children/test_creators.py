@@ -72,7 +72,7 @@ replaced_creators = pytest.mark.parametrize("creator", ["create_only", "OpenAPI-
 
 @creators
 @pytest.mark.parametrize("write", [Scene.sync, Scene.apply])
-@pytest.mark.full(keep=5)
+@pytest.mark.full(keep=2)
 def test_a_field_that_was_applied_and_is_dropped_is_removed(scene, creator, write):
     scene.create(creator, users("ann", "bob"))
     scene.op.modify(USERS, {"data": {"manual": "1"}})
@@ -83,6 +83,7 @@ def test_a_field_that_was_applied_and_is_dropped_is_removed(scene, creator, writ
 
 
 @replaced_creators
+@pytest.mark.full(keep=2)
 def test_the_first_sync_removes_what_it_does_not_list(scene, creator):
     scene.create(creator, users("ann", "bob"))
     scene.op.modify(USERS, {"data": {"manual": "1"}})

@@ -55,6 +55,7 @@ def test_children_are_written_repaired_pruned_and_deleted(start, registry):
 @pytest.mark.parametrize(
     "propagation", ["background", "foreground", pytest.param("orphan", marks=pytest.mark.opkit_faults)]
 )
+@pytest.mark.full(keep=2)
 def test_only_an_orphan_deletion_keeps_the_children(event_injector, registry, propagation):
     op = event_injector(declare(registry))
     app = populate(op, ["one"])

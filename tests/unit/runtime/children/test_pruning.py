@@ -238,6 +238,7 @@ def test_an_installation_keeps_its_children_while_it_is_down(shared, wrap, secon
 @pytest.mark.rule("13.21")
 @pytest.mark.parametrize("installations", [(None, None), (None, "a"), ("a", "a")])
 @pytest.mark.parametrize("selector", [None, "opkit/group=reconcile"])
+@pytest.mark.full(keep=2)
 def test_a_new_release_prunes_the_previous_ones_child_and_keeps_its_field_manager(shared, installations, selector):
     shared.start("old", "kept", installation=installations[0], selector=selector).kill()
     shared.start("kept", installation=installations[1], selector=selector)

@@ -78,7 +78,7 @@ def test_a_child_with_very_many_fields_gets_an_empty_record(site):
 @each_namespace
 @each_restore
 @each_wrapper
-@pytest.mark.full(keep=6)
+@pytest.mark.full(keep=2)
 def test_a_restored_child_is_pruned_once_it_was_listed(site, namespace, how, wrap):
     site.sync(wrap(config(namespace, "a")))
     site.restore(("configmaps", "web", namespace), how)
@@ -197,7 +197,7 @@ def test_a_new_installation_takes_over_what_it_lists_and_reports_the_rest(site, 
 @pytest.mark.rule("13.29")
 @pytest.mark.parametrize("seconds", range(5, 90, 10))
 @pytest.mark.parametrize("is_killed", [False, True])
-@pytest.mark.full(keep=9)
+@pytest.mark.full(keep=3)
 def test_an_orphan_deletion_during_the_repair_of_an_anchor_keeps_the_children(site, seconds, is_killed):
     site.sync(config("other"))
     site.restore(("controllerrevisions", site.op.list("controllerrevisions")[0].name), "alone")

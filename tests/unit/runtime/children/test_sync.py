@@ -540,6 +540,7 @@ def test_a_cluster_scoped_object_has_children_in_several_namespaces(registry, ev
 
 @pytest.mark.rule("13.15")
 @pytest.mark.parametrize("role", ["watch", "all"])
+@pytest.mark.full(keep=2)
 def test_workers_prune_each_others_children(lister, role):
     with Group(lister, role=role) as group:
         group.watch("configmaps").hold()
@@ -558,7 +559,7 @@ def test_workers_prune_each_others_children(lister, role):
 
 @pytest.mark.parametrize("seed", seeds(6))
 @pytest.mark.usefixtures("either_cache")
-@pytest.mark.full(keep=3)
+@pytest.mark.full(keep=2)
 def test_children_converge_through_faults_and_restarts(event_injector, lister, seed):
     op, rng = event_injector(lister), random.Random(seed)
     wanted = {}

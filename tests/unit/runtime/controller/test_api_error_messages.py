@@ -65,6 +65,7 @@ def raising(error):
     ],
     ids=["opkit", "kubernetes", "kubernetes_asyncio", "pykube", "wrapped", "wrapped message", "wrapped kubernetes"],
 )
+@pytest.mark.full(keep=2)
 def test_all_lines_are_kept_on_one(reports, error):
     for text in reports(raising(error)):
         assert f"not currently held: {RULE}" in text and "\n" not in text

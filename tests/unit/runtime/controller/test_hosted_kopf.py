@@ -112,7 +112,7 @@ def test_rolled_back_finalizer_still_runs_for_the_objects_that_have_it(start, sh
 
 @pytest.mark.parametrize("kind", REMAINING)
 @pytest.mark.rule("22.10")
-@pytest.mark.full(keep=4)
+@pytest.mark.full(keep=2)
 def test_live_object_is_never_without_a_finalizer(start, shared, caplog, kind):
     """Not even if a filter rejects it, so that no reconcile attaches opkit's."""
     op = start(MOVED, remaining(REMAINING[kind]))

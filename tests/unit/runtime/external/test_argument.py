@@ -183,6 +183,7 @@ def test_a_lost_status_is_found_again(event_injector, declare, service):
     ],
     ids=["no field", "no subresource", "required field"],
 )
+@pytest.mark.full(keep=2)
 def test_nothing_is_created_if_it_could_not_be_stored(event_injector, declare, service, definition, message):
     op = event_injector(declare())
     op.apply(definition)

@@ -69,7 +69,7 @@ ROLES = {
 
 @pytest.mark.parametrize("role", ROLES)
 @pytest.mark.parametrize("decorator", DECORATORS)
-@pytest.mark.full(keep=5)
+@pytest.mark.full(keep=2)
 def test_a_decorated_async_handler_can_await_the_cluster(registry, webapps, decorator, role):
     async def handler(cluster):
         await cluster.delete("configmaps", (await cluster.get("configmaps", "mark", "default")).name, "default")

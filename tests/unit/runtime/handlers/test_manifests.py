@@ -97,7 +97,7 @@ WRITES = {
     ],
     ids=lambda value: type(value).__name__,
 )
-@pytest.mark.full(keep=7)
+@pytest.mark.full(keep=2)
 def test_bodies_are_serialized_as_for_a_real_server(webapps, verb, value, expected):
     results = []
 

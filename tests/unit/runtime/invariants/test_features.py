@@ -14,7 +14,7 @@ from tests.unit.runtime.invariants.world import DEFAULTS
 @pytest.mark.rule("24.2", "24.3", "24.4", "24.5", "24.6", "24.8")
 @pytest.mark.parametrize("seed", seeds(60))
 @pytest.mark.parametrize("defaults", DEFAULTS)
-@pytest.mark.full(keep=4)
+@pytest.mark.full(keep=2)
 def test_no_scenario_loses_or_leaks_a_resource(seed, defaults, caplog):
     caplog.set_level(logging.CRITICAL, "opkit")  # the trace says more, and failed runs are expected
     with contextlib.closing(FeatureWorld(seed, defaults)) as world:

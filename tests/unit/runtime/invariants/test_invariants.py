@@ -13,7 +13,7 @@ from tests.unit.runtime.invariants.world import DEFAULTS, World
 @pytest.mark.rule("1.2", "1.17", "5.11", "7.28", "13.15", "13.21")
 @pytest.mark.parametrize("seed", seeds(80))
 @pytest.mark.parametrize("defaults", DEFAULTS)
-@pytest.mark.full(keep=4)
+@pytest.mark.full(keep=2)
 def test_no_scenario_breaks_an_invariant(seed, defaults, caplog):
     caplog.set_level(logging.CRITICAL, "opkit")  # the trace says more, and failed runs are expected
     with contextlib.closing(World(seed, defaults)) as world:

@@ -20,7 +20,7 @@ def fail_on_violation(oracle, seed):
 @pytest.mark.rule("7.30", "7.32", "13.15", "13.27", "24.9", "24.10", "24.11")
 @pytest.mark.parametrize("seed", seeds(80))
 @pytest.mark.parametrize("defaults", DEFAULTS)
-@pytest.mark.full(keep=6)
+@pytest.mark.full(keep=2)
 def test_ownership_survives_restores_and_reinstallations(seed, defaults, caplog):
     caplog.set_level(logging.CRITICAL, "opkit")  # the trace says more, and failed runs are expected
     with contextlib.closing(RestoreWorld(seed, defaults)) as world:

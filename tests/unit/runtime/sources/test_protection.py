@@ -71,6 +71,7 @@ def test_a_chain_wakes_and_is_protected_until_the_last_referrer_is_gone(start, r
 
 @pytest.mark.rule("13.24")
 @pytest.mark.opkit_faults
+@pytest.mark.full
 def test_a_namespace_is_deleted_in_the_right_order(event_injector, registry):
     seen = declare(registry)
     op = event_injector(registry)

@@ -110,7 +110,7 @@ def clean_up(retry, **_):
 """
 
 
-@pytest.mark.full(keep=4)
+@pytest.mark.full(keep=2)
 def test_another_webhook_does_not_block_kopfs_progress(event_injector, other_webhook, tmp_path):
     (tmp_path / "handlers.py").write_text(KOPF)
     op = event_injector(tmp_path / "handlers.py")

@@ -186,7 +186,7 @@ CASES = [
 
 
 @pytest.mark.parametrize("case", CASES)
-@pytest.mark.full(keep=3)
+@pytest.mark.full(keep=2)
 def test_passes(event_injector, case):
     op, example = case(partial(start, event_injector))
     assert op.check_schema(example).startswith("check_schema found no problems")

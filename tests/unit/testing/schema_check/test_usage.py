@@ -98,6 +98,7 @@ def test_failures_of_the_tests_own_objects_are_not_findings(event_injector):
 
 
 @pytest.mark.parametrize("path", ["spec.ports", "spec.ports.port", "spec.ports[0].port", "spec.ports.0.port"])
+@pytest.mark.full(keep=2)
 def test_an_ignored_field_is_not_varied(event_injector, path):
     async def reconcile(name, spec, cluster):
         assert spec["ports"] == [{"port": 80}]
@@ -138,6 +139,7 @@ def test_an_unlikely_value_is_only_a_note(event_injector):
     assert "give spec.port `minimum: 1`" in report
 
 
+@pytest.mark.full
 def test_an_invented_value_does_not_excuse_a_missing_field(event_injector):
     async def reconcile(name, spec, cluster):
         await cluster.sync([config_map(name, path=spec["ingress"]["path"] if "ingress" in spec else "")])
@@ -178,6 +180,7 @@ def test_declined_variants_are_named(event_injector):
         (EXAMPLE, {"limit": 0}, "must be at least 1"),
     ],
 )
+@pytest.mark.full(keep=2)
 def test_unusable_arguments_are_rejected(event_injector, example, options, message):
     with pytest.raises(ValueError, match=message):
         start(event_injector, SCHEMA, correct).check_schema(example, **options)
@@ -262,7 +265,7 @@ def test_a_typed_resource_is_checked(event_injector, tmp_path):
 
 
 @pytest.mark.parametrize(("method", "count"), [("patch", "1 problem"), ("replace", "no problems")])
-@pytest.mark.full(keep=1)
+@pytest.mark.full
 def test_kopf_handlers_are_checked(event_injector, handlers, method, count):
     source = f"""
         import kopf, kubernetes
