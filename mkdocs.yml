@@ -148,8 +148,8 @@ nav:
       - docs/versioning.md
       - docs/performance.md
       - benchmarks/README.md
-      - docs/architecture.md
-      - docs/specification.md
+      - docs/maintainers/architecture.md
+      - docs/maintainers/specification.md
       - CONTRIBUTING.md
       - SECURITY.md
       - License: LICENSE.md

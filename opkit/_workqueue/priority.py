@@ -1,7 +1,7 @@
 """
 Divide a kind's concurrency slots between high-priority and low-priority reconcile requests.
 
-A request has low priority if `Request.low_priority` is set. See rules 4.10 and 5.10 in docs/specification.md.
+A request has low priority if `Request.low_priority` is set. See rules 4.10 and 5.10 in the specification.
 """
 
 from __future__ import annotations

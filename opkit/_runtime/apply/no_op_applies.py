@@ -3,7 +3,7 @@ Decide from the cache whether a handler's apply can be skipped.
 
 The cache may lag. A skip is safe only if the event that the cache lacks will reconcile the same object again, so the
 child must be in a working `owns=` watch and name that object as an owner. See rules 7.25 to 7.27 in
-docs/specification.md.
+the specification.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """
 Implement `cluster.sync`: write the children of the handled object, and prune those that are no longer listed.
 
-See rules 13.13 to 13.19 in docs/specification.md.
+See rules 13.13 to 13.19 in the specification.
 """
 
 from __future__ import annotations

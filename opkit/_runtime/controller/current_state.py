@@ -1,7 +1,7 @@
 """
 Give each run a state of its object that is at least as new as any that this operator has acted on or produced.
 
-That is normally the cached body. See rules 1.17 and 7.28 in docs/specification.md.
+That is normally the cached body. See rules 1.17 and 7.28 in the specification.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 Queue and call one controller's delete handler.
 
 The handler is called for each deletion that passes the filters, after any active reconcile of the object has ended (see
-rule 9.3 in docs/specification.md). If the object reappears first, the call is dropped, because its cleanup would
+rule 9.3 in the specification). If the object reappears first, the call is dropped, because its cleanup would
 undo the work of the next reconcile. An object that may still exist is never reported as deleted.
 """
 

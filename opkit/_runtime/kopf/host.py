@@ -2,7 +2,7 @@
 Run an operator's kopf handlers from its startup to its shutdown.
 
 Startup, cleanup, login and probe handlers belong to the process, and run on every replica. All other handlers run in a
-`Reactor`, which exists only while this replica is the leader. See section 22 of docs/specification.md.
+`Reactor`, which exists only while this replica is the leader. See section 22 of the specification.
 """
 
 from __future__ import annotations

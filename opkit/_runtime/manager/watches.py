@@ -2,7 +2,7 @@
 Start and stop watches as resources and namespaces appear and disappear.
 
 When a resource or namespace disappears, its watches stop and its objects count as deleted. When a resource's API
-version or CRD changes, its cached objects are kept. See rules 1.15 and 14.1 in docs/specification.md.
+version or CRD changes, its cached objects are kept. See rules 1.15 and 14.1 in the specification.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """
 Decide which objects of a resource this operator handles: by selector, by shard, and by who attached their finalizers.
 
-See rules 3.5 and 8.11 in docs/specification.md.
+See rules 3.5 and 8.11 in the specification.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """
 Decide which reconciles can wait at low priority: those of a list or a failover, and those that their writes trigger.
 
-See rules 4.11 and 4.12 in docs/specification.md.
+See rules 4.11 and 4.12 in the specification.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 Compute the retry, requeue or resync that follows a finished reconcile, delete handler call or finalizer removal.
 
 The caller passes in the time and the random generator, so the policy is deterministic. See rules 6.2 and 6.3 in
-docs/specification.md.
+the specification.
 """
 
 from __future__ import annotations

@@ -3,7 +3,7 @@ Read the objects of one secondary resource for a handler's `secondary()`.
 
 The result is the cache plus the responses to this process's writes. If that could miss a write, the API server is
 queried before the handler is called: after a write with an unknown outcome, and after a takeover from another replica.
-See rules 13.8 and 13.9 in docs/specification.md.
+See rules 13.8 and 13.9 in the specification.
 """
 
 from __future__ import annotations

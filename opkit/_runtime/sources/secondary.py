@@ -3,7 +3,7 @@ Trigger reconciles of primary objects when their secondary objects change.
 
 A change triggers the primary objects of both its old and its new body. An index from primary to secondary objects
 serves the `secondary` argument of handlers. Secondary resources have their own filters, and no default filters (see
-rule 2.18 in docs/specification.md).
+rule 2.18 in the specification).
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 Respond to the admission and conversion reviews for one operator.
 
 The HTTPS server, the embedded API server and the event injector all call `WebhookHost.respond`. Every replica responds,
-whether or not it is the leader. See section 23 of docs/specification.md.
+whether or not it is the leader. See section 23 of the specification.
 """
 
 from __future__ import annotations

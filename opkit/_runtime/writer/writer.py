@@ -2,7 +2,7 @@
 Send the API writes of opkit and of handlers.
 
 A merge patch or an apply that would not change the cached body is skipped (see rules 7.4 and 7.25 in
-docs/specification.md). Each response goes into the caches at once, so that they can recognize the watch event
+the specification). Each response goes into the caches at once, so that they can recognize the watch event
 that the write causes.
 """
 

@@ -4,7 +4,7 @@ import re
 
 from tests.support import ROOT
 
-DOCUMENT = (ROOT / "docs/specification.md").read_text()
+DOCUMENT = (ROOT / "docs/maintainers/specification.md").read_text()
 RULES = set(re.findall(r"^- \*\*([\d.]+)\*\* ", DOCUMENT, re.MULTILINE))
 MARKER = r"mark\.rule\([^)]*\)"
 CITATION = r"\b[Rr]ules?[\s#]+\d+\.\d+(?:(?:,|[\s#]+(?:and|to))[\s#]+\d+\.\d+)*"

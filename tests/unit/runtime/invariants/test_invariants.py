@@ -1,4 +1,4 @@
-"""Check invariants 1 to 4 of docs/specification.md in random scenarios, in virtual time."""
+"""Check invariants 1 to 4 of docs/maintainers/specification.md in random scenarios, in virtual time."""
 
 import contextlib
 import logging

@@ -1,4 +1,4 @@
-"""Check invariant 6 of docs/specification.md in random restores and reinstallations, in virtual time."""
+"""Check invariant 6 of docs/maintainers/specification.md in random restores and reinstallations, in virtual time."""
 
 import contextlib
 import logging

@@ -1,4 +1,4 @@
-"""Check invariant 7 of docs/specification.md in random scenarios with a second client, in virtual time."""
+"""Check invariant 7 of docs/maintainers/specification.md in random scenarios with a second client, in virtual time."""
 
 import contextlib
 import logging
