@@ -75,9 +75,11 @@ class KopfVariables:
         if self._used:
             logger.info("Using kopf's environment variables: %s.", ", ".join(self._used))
 
-    def _take(self, variable: str, option: str, parse: Callable[[str], Any], rivals: tuple[str, ...] = ()) -> None:
-        """Set an option from a variable, unless that option or one of `rivals` was given."""
-        if (text := _value(variable)) and not self._is_overridden(variable, rivals or (option,)):
+    def _take(
+        self, variable: str, option: str, parse: Callable[[str], Any], overridden_by: tuple[str, ...] = ()
+    ) -> None:
+        """Set an option from a variable, unless that option or one of `overridden_by` was given."""
+        if (text := _value(variable)) and not self._is_overridden(variable, overridden_by or (option,)):
             with self._noting_problem(variable):
                 self._context.params[option] = parse(text)
                 self._used.append(_PREFIX + variable)

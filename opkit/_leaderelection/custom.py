@@ -128,11 +128,15 @@ class CustomElection:
     """Run a user-supplied leader elector in a task, and restart the elector if it returns or raises."""
 
     def __init__(
-        self, elector: Elector, clock: Clock, announce: Callable[[ElectionStatus], None], last_call: Callable[[], None]
+        self,
+        elector: Elector,
+        clock: Clock,
+        announce: Callable[[ElectionStatus], None],
+        on_stop_deadline: Callable[[], None],
     ) -> None:
         self._elector = elector
         self._clock = clock
-        self._last_call = last_call
+        self._on_stop_deadline = on_stop_deadline
         self._announced = announce
         self._call: asyncio.TimerHandle | None = None
         self._is_leaving = False
@@ -149,7 +153,7 @@ class CustomElection:
             self._call.cancel()
             self._call = None
         if status.state is not ElectionState.LEADING:
-            self._call = self._clock.call_at(self._clock.now() + _MARGIN, self._last_call)
+            self._call = self._clock.call_at(self._clock.now() + _MARGIN, self._on_stop_deadline)
         self._announced(status)
 
     async def _run(self) -> None:

@@ -54,7 +54,7 @@ class Candidate:
     shards: Shards | None
     """The sharding settings, or `None` for a single leader."""
     announce: StatusCallback
-    last_call: Callable[[], None]
+    on_stop_deadline: Callable[[], None]
     stats: LeaseCounters
     is_ready: Callable[[], bool]
     """A thread-safe function that returns whether this replica could do all the work of a leader."""
@@ -117,7 +117,7 @@ class LeaseElection:
                 clock=clock,
                 random=self._candidate.random,
                 announce=self._candidate.announce,
-                last_call=self._candidate.last_call,
+                on_stop_deadline=self._candidate.on_stop_deadline,
                 count=self._count,
                 is_alive=lambda: self._host.is_responsive(settings.max_loop_block),
             )

@@ -89,14 +89,14 @@ class ElectionLoop:
         clock: Clock,
         random: random.Random,
         announce: StatusCallback,
-        last_call: Callable[[], None] = lambda: None,
+        on_stop_deadline: Callable[[], None] = lambda: None,
         count: Callable[[LeaseRequest, float], None] = lambda request, seconds: None,
         is_alive: Callable[[], bool] = lambda: True,
     ) -> None:
         """
         Create the election loop. `count` receives each finished Lease request and its duration in seconds.
 
-        `last_call` is called after leadership is lost, a second before another replica may take over, to deal with
+        `on_stop_deadline` is called after leadership is lost, a second before another replica may take over, to deal with
         handlers that are still running. While `is_alive` returns false, the operator's event loop is stalled and the
         Lease is not renewed.
         """
@@ -106,7 +106,7 @@ class ElectionLoop:
         self._clock = clock
         self._random = random
         self._announce = announce
-        self._last_call = last_call
+        self._on_stop_deadline = on_stop_deadline
         self._count = count
         self._is_alive = is_alive
         self._announced: ElectionStatus | None = None
@@ -164,7 +164,7 @@ class ElectionLoop:
             self._announce(status)
         if now >= self._ends_at:
             self._ends_at = math.inf
-            self._last_call()
+            self._on_stop_deadline()
         return status
 
     def _report_problem(self, problem: str | None) -> None:

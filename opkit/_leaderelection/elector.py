@@ -65,7 +65,7 @@ class ElectionStatus:
     """The time by which all reconciles in this process must have ended, because another replica may take over."""
     epoch: int = 0
     """The number of times that this process has become the leader. Another replica may have led in between."""
-    term: int | None = None
+    fencing_token: int | None = None
     """The fencing token: the Lease's resourceVersion when this process acquired it, greater than all earlier ones."""
     identity: str = ""
     """The `holderIdentity` that this process writes to its Lease."""

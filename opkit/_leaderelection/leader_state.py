@@ -76,7 +76,7 @@ class LeaderState:
         """Whether permission to reconcile can be lost at any time, as with leader election or a shared queue."""
         self.shares: ShardOwnership | None = None
         """This replica's shard ownership, if sharding is enabled. It is set before any controller exists."""
-        self.term: int | None = None
+        self.fencing_token: int | None = None
         """
         The fencing token of the current leadership, which exceeds that of every earlier leader; `None` without one.
         """
@@ -153,10 +153,10 @@ class LeaderState:
         self._enter(LeaderPhase.STANDBY)
         self.period += 1
 
-    def gain(self, epoch: int = 0, term: int | None = None) -> None:
-        """Record that this process became the leader in an election's `epoch`, with the fencing token `term`."""
+    def gain(self, epoch: int = 0, fencing_token: int | None = None) -> None:
+        """Record that this process became the leader in an election's `epoch`."""
         self.epoch = epoch
-        self.term = term
+        self.fencing_token = fencing_token
         self._stats.transitions += 1
         self._enter(LeaderPhase.LEADING)
 

@@ -66,7 +66,7 @@ class Leadership:
             state=state,
             identity=standing.identity or None,
             holder=standing.holder or None,
-            fencing_token=standing.term if state in (ElectionState.LEADING, ElectionState.SUSPECT) else None,
+            fencing_token=standing.fencing_token if state in (ElectionState.LEADING, ElectionState.SUSPECT) else None,
             valid_for=left if state is ElectionState.LEADING and left < math.inf else None,
             since=now - since,
             problem=standing.problem,

@@ -145,7 +145,7 @@ class LeaseLock:
         self._is_ready = is_ready()
         self._seen = ObservedLease(times, random, container_id)
         self._claim = LeaseClaim(times)
-        self._term: int | None = None
+        self._fencing_token: int | None = None
         self._sending: tuple[LeaseRequest, float, int | None] | None = None
         """The Lease request in flight, its send time, and the Lease's last known resourceVersion at that time."""
         self._next_request_at = NEVER
@@ -234,7 +234,7 @@ class LeaseLock:
 
     def _confirm(self, record: LeaseRecord, body: Raw | None) -> None:
         if self._claim.record is None:
-            self.identity, self._term = record.holder, version_of(body or {})
+            self.identity, self._fencing_token = record.holder, version_of(body or {})
         self._claim.confirm(record)
         if self._is_releasing:
             self._claim.valid_until = NEVER
@@ -385,7 +385,7 @@ class LeaseLock:
             claim.valid_until,
             claim.lease_end,
             claim.epoch,
-            self._term,
+            self._fencing_token,
             self.identity,
             holder,
             successor=self._successor(),

@@ -630,7 +630,7 @@ class ShardElector:
             mine.valid_until,
             mine.lease_end,
             mine.epoch,
-            mine.term,
+            mine.fencing_token,
             mine.identity,
             mine.holder,
             shares=self._held,

@@ -179,7 +179,7 @@ class Connections:
             random=self._random,
             shards=(election.sharding or Shards()) if election.mode is LeaderElectionMode.SHARDED else None,
             announce=leading.on_status,
-            last_call=leading.handle_stuck_runs,
+            on_stop_deadline=leading.handle_stuck_runs,
             stats=self._counters.lease,
             is_ready=leading.is_ready,
         )

@@ -1,4 +1,4 @@
-"""Produce each state of an external resource: the intent and the status of its object, and the service's data."""
+"""Produce each state of an external resource: the record and the status of its object, and the service's data."""
 
 import opkit
 from opkit.testing import FakeEventInjector

@@ -116,5 +116,5 @@ def _stored_schema(kind: Kind) -> Raw | None:
 
 def _awaits_cleanup(body: Raw) -> bool:
     meta = body["metadata"]
-    is_guarded = crds.CLEANUP_FINALIZER in (meta.get("finalizers") or ())
-    return is_guarded and bool(meta.get("deletionTimestamp"))
+    has_finalizer = crds.CLEANUP_FINALIZER in (meta.get("finalizers") or ())
+    return has_finalizer and bool(meta.get("deletionTimestamp"))

@@ -46,10 +46,10 @@ def delete(context: WriteContext, endpoint: Endpoint, record: Record, options: D
     finalizers = list(meta.get("finalizers") or ())
     finalizers += _added_finalizers(kind, options.propagation, finalizers)
     # A namespace waits until it is empty, even without finalizers in its metadata.
-    is_guarded = bool(finalizers) or _is_namespace(kind)
+    needs_finalization = bool(finalizers) or _is_namespace(kind)
     if options.dry_run:
-        return DeleteResult(record, is_gone=not is_guarded)
-    if not is_guarded:
+        return DeleteResult(record, is_gone=not needs_finalization)
+    if not needs_finalization:
         return DeleteResult(context.storage.remove(kind.key, record), is_gone=True)
     meta["finalizers"] = finalizers
     if not finalizers:

@@ -240,9 +240,9 @@ def _election(operator: Operator) -> Iterator[_Reading]:
     yield "opkit_lease_suspect_total", (), stats.overdue_renewals
     yield "opkit_writes_fenced_total", (), stats.fenced
     if not settings.leader_election.cache_all_shards:
-        sharing = collections.Counter(stream.shards for stream in operator.streams())
+        watch_counts = collections.Counter(stream.shards for stream in operator.streams())
         for by in ("server", "client"):
-            yield "opkit_stream_shards", (by,), sharing[by]
+            yield "opkit_stream_shards", (by,), watch_counts[by]
     part = operator.leadership()
     if part.epoch is not None:
         yield "opkit_ring_members", (), len(part.members)

@@ -32,7 +32,7 @@ class WriteAction(enum.Enum):
 
 
 @dataclasses.dataclass(slots=True)
-class Intent:
+class ChildOptions:
     """Describe what a handler has declared about a child."""
 
     group: str | None = None
@@ -47,7 +47,7 @@ class Intent:
     defaults: Defaults = UNDECLARED
 
     @property
-    def is_guarded(self) -> bool:
+    def needs_marks_to_adopt(self) -> bool:
         """Return whether an existing object needs the marks in order to be adopted."""
         if self.adopt is not None:
             return not self.adopt
@@ -59,58 +59,58 @@ class Intent:
         return WriteAction.RETAIN if self.is_retained else WriteAction.OWN
 
 
-def decide_write(marks: Marks, intent: Intent, is_terminating: bool | None = None) -> WriteAction:
+def decide_write(marks: Marks, options: ChildOptions, is_terminating: bool | None = None) -> WriteAction:
     """Decide on an existing object. `is_terminating` is about the owner, which must be read after the object."""
-    if marks.controller is Relation.OTHER and intent.controls:
+    if marks.controller is Relation.OTHER and options.controls:
         return WriteAction.REJECT
-    if intent.is_cross_namespace:
+    if options.is_cross_namespace:
         is_attached = marks.synced_for is Relation.OWNER
         is_ours = marks.synced_for in _SAME_NAME and marks.is_from_other_namespace
     else:
-        is_attached = marks.has_reference and (marks.controller is Relation.OWNER or not intent.controls)
+        is_attached = marks.has_reference and (marks.controller is Relation.OWNER or not options.controls)
         is_ours = is_attached or marks.synced_for in _SAME_NAME or marks.controller in _SAME_NAME
-    needs_proof = intent.adopt is False or not intent.defaults.adopts_existing
+    needs_proof = options.adopt is False or not options.defaults.adopts_existing
     if not is_ours or (marks.may_be_other_kind and needs_proof):
-        return _decide_foreign(marks, intent, is_terminating)
-    if _stays_kept(marks, intent):
+        return _decide_foreign(marks, options, is_terminating)
+    if _stays_kept(marks, options):
         return WriteAction.RELEASE
     if is_attached and marks.keep is None:
-        return intent.usual_action
-    return _decide_detached(marks, intent, is_terminating)
+        return options.usual_action
+    return _decide_detached(marks, options, is_terminating)
 
 
-def _decide_foreign(marks: Marks, intent: Intent, is_terminating: bool | None) -> WriteAction:
-    if intent.is_cross_namespace or intent.adopt is False:
+def _decide_foreign(marks: Marks, options: ChildOptions, is_terminating: bool | None) -> WriteAction:
+    if options.is_cross_namespace or options.adopt is False:
         return WriteAction.REJECT
-    if not (intent.adopt or intent.defaults.adopts_existing or marks.is_applied_without_marks):
+    if not (options.adopt or options.defaults.adopts_existing or marks.is_applied_without_marks):
         return WriteAction.REJECT
-    if marks.is_from_other_namespace and intent.controls and not intent.adopt:
+    if marks.is_from_other_namespace and options.controls and not options.adopt:
         return WriteAction.REJECT
-    if intent.is_guarded or _stays_kept(marks, intent):
+    if options.needs_marks_to_adopt or _stays_kept(marks, options):
         return WriteAction.USE
-    if intent.is_retained:
+    if options.is_retained:
         return WriteAction.RETAIN
-    if marks.keep is not None and not intent.adopt:
+    if marks.keep is not None and not options.adopt:
         return WriteAction.USE
     if is_terminating is None:
         return WriteAction.READ_OWNER
     return WriteAction.USE if is_terminating else WriteAction.ADOPT
 
 
-def _stays_kept(marks: Marks, intent: Intent) -> bool:
+def _stays_kept(marks: Marks, options: ChildOptions) -> bool:
     """Return whether an object has an `opkit/keep` annotation that this write can't undo."""
     if marks.keep == RETAINED:
-        return intent.group is None  # only `sync` says whether a child is retained
+        return options.group is None  # only `sync` says whether a child is retained
     if marks.keep == RELEASED:
-        return not intent.adopt
+        return not options.adopt
     return marks.keep is not None
 
 
-def _decide_detached(marks: Marks, intent: Intent, is_terminating: bool | None) -> WriteAction:
+def _decide_detached(marks: Marks, options: ChildOptions, is_terminating: bool | None) -> WriteAction:
     """Decide on one of our children that would not be deleted with the owner."""
     is_unowned = marks.controller is Relation.NONE and marks.keep is None
-    was_released = is_unowned and _may_be_released(marks, intent)
-    if intent.is_retained and (is_terminating or not was_released):
+    was_released = is_unowned and _may_be_released(marks, options)
+    if options.is_retained and (is_terminating or not was_released):
         return WriteAction.RETAIN
     if is_terminating is None:
         return WriteAction.READ_OWNER
@@ -118,18 +118,18 @@ def _decide_detached(marks: Marks, intent: Intent, is_terminating: bool | None) 
         return WriteAction.RELEASE if was_released else WriteAction.ADOPT
     if marks.keep is not None:
         return WriteAction.RELEASE
-    if intent.is_cross_namespace:
+    if options.is_cross_namespace:
         return WriteAction.REJECT
     # Once the garbage collector has orphaned a child, nothing in the owner shows which deletion the user chose.
     return WriteAction.ORPHAN if is_unowned else WriteAction.ADOPT
 
 
-def _may_be_released(marks: Marks, intent: Intent) -> bool:
+def _may_be_released(marks: Marks, options: ChildOptions) -> bool:
     """Return whether an unowned child may have been released, as opposed to restored or orphaned."""
-    if marks.is_origin_reverted and not intent.defaults.adopts_existing:
+    if marks.is_origin_reverted and not options.defaults.adopts_existing:
         return True  # the rollback may have removed a user's `opkit/keep`, which holds even with `adopt=True`
     has_lost_reference = marks.synced_for is Relation.OWNER and (marks.is_origin_reverted or not marks.is_restored)
-    return intent.is_guarded and has_lost_reference
+    return options.needs_marks_to_adopt and has_lost_reference
 
 
 def is_origin_evidence(marks: Marks, action: WriteAction) -> bool:
@@ -172,7 +172,7 @@ class PruneContext:
     group: str | None = None
     """The group label that is pruned, or `None` for all."""
     installation: str | None = None
-    rivals: Collection[str] = ()
+    other_controllers: Collection[str] = ()
     """The owner's other controllers that have synced the object."""
     holds_data: bool = False
     is_referred_to: bool = False
@@ -193,7 +193,7 @@ def decide_prune(marks: Marks, context: PruneContext) -> PruneAction:
     if marks.keep is not None:  # in any group, because its own may never be synced again
         return PruneAction.RELEASE if marks.has_reference else PruneAction.IGNORE
     is_in_group = context.group is None or marks.group in (context.group, obsolete_label_value(context.group))
-    if not is_in_group or context.rivals:
+    if not is_in_group or context.other_controllers:
         return PruneAction.IGNORE
     may_be_shared = context.may_be_shared and not context.is_only_operator
     is_ambiguous = may_be_shared and marks.installation is None and not marks.is_restored

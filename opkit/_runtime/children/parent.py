@@ -40,7 +40,7 @@ class Parent:
     may_attach: Callable[[Raw], bool]
     """A function that returns whether this operator would ever remove a finalizer that it adds to an object now."""
 
-    def rivals(self, marks: Marks) -> Collection[str]:
+    def other_controllers(self, marks: Marks) -> Collection[str]:
         """Return the field managers of the object's other controllers that have synced a child."""
         if not self.is_reconciling:
             return ()  # any of the controllers may call a finalizer

@@ -21,11 +21,11 @@ from opkit._runtime.apply.field_record import with_record
 from opkit._runtime.apply.request import IF_ABSENT, ApplyRequest, Attempt, Planner, Uncached
 from opkit._runtime.apply.state import remember
 from opkit._runtime.cache.progress import version_number
-from opkit._runtime.children.claims import ORIGIN_KEYS, Claim
 from opkit._runtime.children.collector_wait import CollectorWait
 from opkit._runtime.children.decisions import WriteAction, decide_write, is_origin_evidence
 from opkit._runtime.children.marks import Marks
 from opkit._runtime.children.owner_changes import has_changed
+from opkit._runtime.children.ownership import ORIGIN_KEYS, Ownership
 from opkit._runtime.children.reports import advise, describe, rejection
 from opkit._runtime.children.state import ChildrenState
 from opkit._runtime.children.targets import HandledObject, selector_of_kind
@@ -42,14 +42,14 @@ class ChildPlanner(Planner):
     writer: Writer
     state: ChildrenState
     handled: HandledObject | None
-    claim: Claim
+    ownership: Ownership
 
     def is_settled(self, manifest: Raw, cached: Raw) -> bool:
-        return self.claim.is_settled(manifest, cached, self.state.author.operator)
+        return self.ownership.is_settled(manifest, cached, self.state.author.operator)
 
     def may_stay_unowned(self, manifest: Raw, cached: Raw) -> bool:
         is_kept = annotation_of(cached, KEEP_ANNOTATION) is not None
-        return (self.claim.intent.is_guarded or is_kept) and not self.is_settled(manifest, cached)
+        return (self.ownership.options.needs_marks_to_adopt or is_kept) and not self.is_settled(manifest, cached)
 
     def plan_unread(self, manifest: Raw, cached: Sequence[Raw], known: Uncached | None) -> Attempt | None:
         if cached:
@@ -60,21 +60,21 @@ class ChildPlanner(Planner):
         if self._collector_wait(manifest) is not None:
             return None  # `plan` decides whether the child may be created
         if known is None:
-            return Attempt(self.claim.with_origin(manifest), IF_ABSENT)
-        if known.owner_uid != self.claim.reference["uid"] or self.claim.intent.is_retained:
+            return Attempt(self.ownership.with_origin(manifest), IF_ABSENT)
+        if known.owner_uid != self.ownership.reference["uid"] or self.ownership.options.is_retained:
             return None
-        body = self.claim.with_origin(manifest) if known.has_origin else _without_owner_kind(manifest)
+        body = self.ownership.with_origin(manifest) if known.has_origin else _without_owner_kind(manifest)
         return Attempt(body, known.precondition)
 
     async def plan(self, request: ApplyRequest, live: Raw | None) -> Attempt:
-        claim = self.claim
+        ownership = self.ownership
         if live is None:
             wait = self._collector_wait(request.body)
             if wait is not None and (reason := await wait.find_reason(self.writer, request.body)):
                 raise wait.postpone(reason)
-            return Attempt(claim.with_origin(request.body), IF_ABSENT)
+            return Attempt(ownership.with_origin(request.body), IF_ABSENT)
         action, marks = await self.decide(live)
-        body = claim.with_origin(claim.marked(request.body, action, live, marks.keep), action, marks)
+        body = ownership.with_origin(ownership.marked(request.body, action, live, marks.keep), action, marks)
         if action is WriteAction.USE:
             body = with_record(body, request.manager, is_wanted=False) if request.is_complete else body
             return Attempt(body, _pinned(live), live)
@@ -84,39 +84,39 @@ class ChildPlanner(Planner):
             live,
             is_ours=True,
             is_adoption=action is WriteAction.ADOPT,
-            obsolete=_obsolete_marks(live, body, claim),
-            needs_second_apply=claim.may_record_origin and is_origin_evidence(marks, action),
+            obsolete=_obsolete_marks(live, body, ownership),
+            needs_second_apply=ownership.may_record_origin and is_origin_evidence(marks, action),
         )
 
     def reporting(self, attempt: Attempt) -> contextlib.AbstractContextManager[None]:
-        return self.state.reports.adoption(attempt.body, self.claim, is_adoption=attempt.is_adoption)
+        return self.state.reports.adoption(attempt.body, self.ownership, is_adoption=attempt.is_adoption)
 
     def summarize(self, manifest: Raw, sent: Raw, response: Raw) -> Uncached | None:
         if not metadata(response).get("uid"):
             return None
         # Without an owner, the next apply begins with a read.
-        is_owned = not self.claim.intent.is_retained and self.is_settled(manifest, response)
+        is_owned = not self.ownership.options.is_retained and self.is_settled(manifest, response)
         has_origin = all(annotation_of(sent, key) is not None for key in ORIGIN_KEYS)
-        return Uncached(_pinned(response), self.claim.reference["uid"] if is_owned else "", has_origin)
+        return Uncached(_pinned(response), self.ownership.reference["uid"] if is_owned else "", has_origin)
 
     async def decide(self, live: Raw) -> tuple[WriteAction, Marks]:
         """Decide on an object that was just read, and report the result. Raises `AlreadyOwned` or `ApiError`."""
-        marks = self.claim.marks_of(live, self.state.author.operator)
-        action = decide_write(marks, self.claim.intent)
+        marks = self.ownership.marks_of(live, self.state.author.operator)
+        action = decide_write(marks, self.ownership.options)
         if action is WriteAction.READ_OWNER:
-            owner = await self._read_owner(self.claim.owner)
-            action = decide_write(marks, self.claim.intent, is_deleting(owner))
+            owner = await self._read_owner(self.ownership.owner)
+            action = decide_write(marks, self.ownership.options, is_deleting(owner))
             if action is WriteAction.ADOPT and marks.keep is not None:
-                self._check_owner_unchanged(self.claim.owner, owner, live)
+                self._check_owner_unchanged(self.ownership.owner, owner, live)
         self.report(action, live, marks)
         return action, marks
 
     def report(self, action: WriteAction, live: Raw, marks: Marks) -> None:
         """Tell the user about the decision on an existing object. Raises `AlreadyOwned` if it is rejected."""
-        advice = advise(self.state.defaults, action, live, self.claim, self.state.author.operator)
-        self.state.reports.listed(action, live, marks, self.claim, advice)
+        advice = advise(self.state.defaults, action, live, self.ownership, self.state.author.operator)
+        self.state.reports.listed(action, live, marks, self.ownership, advice)
         if action is WriteAction.REJECT:
-            raise rejection(live, marks, self.claim)
+            raise rejection(live, marks, self.ownership)
 
     def _collector_wait(self, manifest: Raw) -> CollectorWait | None:
         wait = self.handled.collector_wait if self.handled is not None else None
@@ -158,17 +158,17 @@ def _without_owner_kind(manifest: Raw) -> Raw:
     return {**manifest, "metadata": {**meta, "annotations": annotations}}
 
 
-def _obsolete_marks(live: Raw, body: Raw, claim: Claim) -> list[FieldPath]:
+def _obsolete_marks(live: Raw, body: Raw, ownership: Ownership) -> list[FieldPath]:
     """Return the owner references and marks of a child that contradict a manifest's."""
     paths = [
         owner_path(found["uid"])
-        for found in (() if claim.intent.is_cross_namespace else references_of(live))
-        if has_same_name(found, claim.reference) and reference_to(body, found["uid"]) is None
+        for found in (() if ownership.options.is_cross_namespace else references_of(live))
+        if has_same_name(found, ownership.reference) and reference_to(body, found["uid"]) is None
     ]
-    for part, key in (("labels", OWNER_LABEL), ("annotations", KEEP_ANNOTATION)) if claim.intent.group else ():
+    for part, key in (("labels", OWNER_LABEL), ("annotations", KEEP_ANNOTATION)) if ownership.options.group else ():
         if key in (metadata(live).get(part) or ()) and key not in metadata(body)[part]:
             paths.append(path_of("metadata", part, key))
-    for key in ORIGIN_KEYS if claim.may_record_origin else ():
+    for key in ORIGIN_KEYS if ownership.may_record_origin else ():
         if (wanted := annotation_of(body, key)) and annotation_of(live, key) not in (None, wanted):
             paths.append(path_of("metadata", "annotations", key))  # an apply without force would conflict on it
     return paths

@@ -86,7 +86,7 @@ class Pruner:
         return marks, PruneContext(
             group=self.label,
             installation=state.author.installation,
-            rivals=self.parent.rivals(marks),
+            other_controllers=self.parent.other_controllers(marks),
             holds_data=resource.kind_key in DATA_KINDS,
             may_be_shared=state.has_default_name and may_be_claimed and not state.was_synced(child),
             is_only_operator=state.is_only_operator,

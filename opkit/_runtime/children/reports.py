@@ -20,9 +20,9 @@ from opkit._core.api.marks import (
 from opkit._core.api.owner_references import AlreadyTaken, already_owned, controller_of, qualified_kind
 from opkit._core.config.defaults import NEWEST, DefaultsInEffect
 from opkit._core.safe_text import escape_line
-from opkit._runtime.children.claims import Claim
 from opkit._runtime.children.decisions import PruneAction, WriteAction, decide_write
 from opkit._runtime.children.marks import RELEASED, Marks, Relation
+from opkit._runtime.children.ownership import Ownership
 from opkit.errors import AlreadyOwned, ApiError
 
 logger = logging.getLogger("opkit.objects")
@@ -35,26 +35,30 @@ def describe(raw: Raw) -> str:
     return f"{raw.get('kind')} {reference(raw)}"
 
 
-def rejection(live: Raw, marks: Marks, claim: Claim) -> AlreadyOwned:
+def rejection(live: Raw, marks: Marks, ownership: Ownership) -> AlreadyOwned:
     """Return the error for an object that must not be written."""
-    owner = describe(claim.owner)
-    recorded = _recorded_owner(live, marks, claim.owner)
-    if claim.intent.is_cross_namespace:
+    owner = describe(ownership.owner)
+    recorded = _recorded_owner(live, marks, ownership.owner)
+    if ownership.options.is_cross_namespace:
         detail = f"opkit did not create it for {owner}; give the child another name"
-        if marks.synced_for is Relation.PREDECESSOR and is_deleting(claim.owner):
+        if marks.synced_for is Relation.PREDECESSOR and is_deleting(ownership.owner):
             detail = f"can't be adopted, because {owner} is being deleted"
         elif marks.synced_for is Relation.OTHER and recorded:
             detail = f"opkit did not create it for {owner}, but for {recorded}; give the child another name"
     elif marks.controller is not Relation.OTHER:
-        remedy = f"give the child another name, or allow its adoption in {_method(claim)}(adopt=True)"
+        remedy = f"give the child another name, or allow its adoption in {_method(ownership)}(adopt=True)"
         detail = f"is not on record as a child of {owner}; {remedy}"
     elif (controller := controller_of(live)) is not None:
         return already_owned(live, controller)
     else:
         remedy = f"give the child another name or, if that owner is gone, remove the label {OWNER_LABEL}"
         detail = f"belongs to {recorded}; {remedy}"
-    if not claim.intent.defaults.adopts_existing and marks.provenance is None and marks.controller is Relation.NONE:
-        mark = f"{PROVENANCE_ANNOTATION}={claim.origin_of(live, '')}"
+    if (
+        not ownership.options.defaults.adopts_existing
+        and marks.provenance is None
+        and marks.controller is Relation.NONE
+    ):
+        mark = f"{PROVENANCE_ANNOTATION}={ownership.origin_of(live, '')}"
         detail += f". If it is this owner's, as after kubectl replace, annotate it with {mark}"
     return AlreadyTaken(f"{describe(live)} already exists, and {detail}", details={"name": metadata(live).get("name")})
 
@@ -69,32 +73,32 @@ def _recorded_owner(live: Raw, marks: Marks, owner: Raw) -> str:
     return escape_line(f"{qualified if is_other_group else kind} {name}"[:400])
 
 
-def advise(defaults: DefaultsInEffect, action: WriteAction, live: Raw, claim: Claim, operator: str) -> str:
+def advise(defaults: DefaultsInEffect, action: WriteAction, live: Raw, ownership: Ownership, operator: str) -> str:
     """Return how to get the result of the newest defaults, the first time that it differs from an action."""
     if action is WriteAction.OWN or defaults.values is NEWEST:
         return ""
-    newer = dataclasses.replace(claim, intent=dataclasses.replace(claim.intent, defaults=NEWEST))
+    newer = dataclasses.replace(ownership, options=dataclasses.replace(ownership.options, defaults=NEWEST))
     marks = newer.marks_of(live, operator)
-    newer_action = decide_write(marks, newer.intent, is_deleting(claim.owner))
+    newer_action = decide_write(marks, newer.options, is_deleting(ownership.owner))
     if newer_action is action:
         return ""
-    if marks.provenance != claim.marks_of(live, operator).provenance:
+    if marks.provenance != ownership.marks_of(live, operator).provenance:
         goal = "let an owner keep the children that were restored with it into another namespace"
-        option = "delete the restored child" if claim.intent.is_cross_namespace else "pass adopt=True"
+        option = "delete the restored child" if ownership.options.is_cross_namespace else "pass adopt=True"
         return defaults.advise_once("recognizes_clones", goal=goal, option=option)
     goal = "get AlreadyOwned for such an object" if newer_action is WriteAction.REJECT else "leave such a child unowned"
-    option = f"pass adopt=False to {_method(claim)}(); adopt=True allows adoptions"
-    return defaults.advise_once("adopts_existing", goal=goal, option=option) if claim.intent.adopt is None else ""
+    option = f"pass adopt=False to {_method(ownership)}(); adopt=True allows adoptions"
+    return defaults.advise_once("adopts_existing", goal=goal, option=option) if ownership.options.adopt is None else ""
 
 
-def _method(claim: Claim) -> str:
-    return "cluster.apply" if claim.intent.group is None else "cluster.sync"
+def _method(ownership: Ownership) -> str:
+    return "cluster.apply" if ownership.options.group is None else "cluster.sync"
 
 
-def _why_unowned(action: WriteAction, marks: Marks, claim: Claim) -> str | None:
+def _why_unowned(action: WriteAction, marks: Marks, ownership: Ownership) -> str | None:
     """Return why a listed object gets no owner and how to change that, unless someone has asked for it."""
-    remedy = f"use {_method(claim)}(..., adopt=True)"
-    if action is WriteAction.USE and not claim.intent.is_create_only:
+    remedy = f"use {_method(ownership)}(..., adopt=True)"
+    if action is WriteAction.USE and not ownership.options.is_create_only:
         problem = "already exists, and is not on record as a child"
         if marks.keep is not None:
             remedy = f"remove its annotation {KEEP_ANNOTATION}, and {remedy}"
@@ -103,7 +107,7 @@ def _why_unowned(action: WriteAction, marks: Marks, claim: Claim) -> str | None:
         remedy = f"remove its annotation {KEEP_ANNOTATION}, which takes effect in the owner's next run"
     else:
         return None
-    effect = f"It is not adopted, so it is never pruned, or deleted with {describe(claim.owner)}"
+    effect = f"It is not adopted, so it is never pruned, or deleted with {describe(ownership.owner)}"
     return f"{problem}. {effect}. To adopt it, {remedy}."
 
 
@@ -116,7 +120,7 @@ class Reports:
         self._warned: set[int] = set()
 
     @contextlib.contextmanager
-    def adoption(self, child: Raw, claim: Claim, *, is_adoption: bool) -> Iterator[None]:
+    def adoption(self, child: Raw, ownership: Ownership, *, is_adoption: bool) -> Iterator[None]:
         """Log an adoption and post it as an Event about the owner, unless the write in the block is rejected."""
         is_rejected = False
         try:
@@ -126,18 +130,18 @@ class Reports:
             raise
         finally:
             if is_adoption and not is_rejected:
-                owner = describe(claim.owner)
+                owner = describe(ownership.owner)
                 message = f"Adopting {describe(child)}, which already exists; it will be deleted with {owner}."
                 logger.info("%s", message)
-                self.post_event(claim.owner, message)
+                self.post_event(ownership.owner, message)
 
-    def listed(self, action: WriteAction, live: Raw, marks: Marks, claim: Claim, advice: str) -> None:
+    def listed(self, action: WriteAction, live: Raw, marks: Marks, ownership: Ownership, advice: str) -> None:
         """Warn about a listed object that gets no owner, or about which there is advice."""
-        if not is_deleting(claim.owner) and (text := _why_unowned(action, marks, claim)):
+        if not is_deleting(ownership.owner) and (text := _why_unowned(action, marks, ownership)):
             self._warn(live, text, advice)
         elif advice:
             result = "is adopted" if action in (WriteAction.ADOPT, WriteAction.RETAIN) else "is not adopted"
-            self._warn(live, f"already exists, and {result} by {describe(claim.owner)}.", advice)
+            self._warn(live, f"already exists, and {result} by {describe(ownership.owner)}.", advice)
 
     def unlisted(self, action: PruneAction, live: Raw, marks: Marks, owner: Raw, installation: str | None) -> None:
         """Warn about an unlisted child that is kept because it may be someone else's."""

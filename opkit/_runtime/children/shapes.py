@@ -31,14 +31,14 @@ from opkit._kubemodel.field_sets import field, name_of
 from opkit._runtime.apply.field_record import record_key
 from opkit._runtime.apply.no_op_applies import ComparedApply, OwnedCache, fields_of
 from opkit._runtime.apply.owned_fields import OwnedFields
-from opkit._runtime.children.claims import Claim
-from opkit._runtime.children.decisions import Intent
+from opkit._runtime.children.decisions import ChildOptions
 from opkit._runtime.children.executor import Executor
 from opkit._runtime.children.manifests import encode_string_data, owner_reference
 from opkit._runtime.children.marks import origin_of
+from opkit._runtime.children.ownership import Ownership
 from opkit._runtime.writer.unset_fields import may_have_null
 
-AddMarks = Callable[[Raw, Raw], tuple[Raw, Claim] | None]
+AddMarks = Callable[[Raw, Raw], tuple[Raw, Ownership] | None]
 """A function that marks a manifest for a cached child. It returns `None` if the child needs more than an apply."""
 
 _NOTHING: Raw = {}
@@ -47,7 +47,7 @@ _NOTHING: Raw = {}
 class Shape(NamedTuple):
     """Describe children whose owner and marks an apply leaves as they are."""
 
-    intent: Intent
+    options: ChildOptions
     marks: list[tuple[str, tuple[str, ...]]]
     """The keys that opkit adds to the labels and to the annotations."""
     fields: OwnedFields
@@ -59,7 +59,7 @@ class Unchanged(ComparedApply):
     """Describe an apply that would not change a cached child."""
 
     child: Raw
-    intent: Intent
+    options: ChildOptions
 
     def is_current(self, executor: Executor) -> bool:
         """Return whether the comparison still holds after the handler call has waited."""
@@ -83,9 +83,9 @@ class ShapeComparison:
     reference: Raw
 
     def find_unchanged(
-        self, resource: Resource, manifest: Raw, options: Hashable, add_marks: AddMarks
+        self, resource: Resource, manifest: Raw, marks_key: Hashable, add_marks: AddMarks
     ) -> Unchanged | None:
-        """Return the apply if it would change nothing. `options` must hold all that `add_marks` differs in."""
+        """Return the apply if it would change nothing. `marks_key` must hold all that `add_marks` differs in."""
         meta = manifest["metadata"]
         if (cached := self.executor.trusted_child("apply", resource, meta["name"], meta.get("namespace"))) is None:
             return None
@@ -93,7 +93,7 @@ class ShapeComparison:
         if packed is None or (marks := self._common_marks(child)) is None:
             return None
         model = cache.model(resource)
-        key = (options, marks, packed.compressed)
+        key = (marks_key, marks, packed.compressed)
         try:
             shape: Shape | None = model.shapes[key]
         except KeyError:
@@ -104,7 +104,7 @@ class ShapeComparison:
         if not model.is_no_op(body, child, shape.fields, packed.compressed):
             return None
         marked = _with_marks_of(child, shape, body, self.reference)
-        return Unchanged(resource, marked, self.executor.manager, (cache,), child, shape.intent)
+        return Unchanged(resource, marked, self.executor.manager, (cache,), child, shape.options)
 
     def _as_sent(self, resource: Resource, manifest: Raw) -> Raw | None:
         """Return a manifest without `stringData` and unset fields, or `None` if that needs a request."""
@@ -152,32 +152,34 @@ class ShapeComparison:
         empty = {"apiVersion": resource.api_version, "kind": resource.kind, "metadata": names}
         if (marked := add_marks(empty, child)) is None:
             return None
-        manifest, claim = marked
+        manifest, ownership = marked
         model = cache.model(resource)
         added_fields, handler_fields = _split(fields.own)
-        is_settled = claim.is_settled(manifest, child, self.executor.state.author.operator)
+        is_settled = ownership.is_settled(manifest, child, self.executor.state.author.operator)
         if not (is_settled and model.is_no_op(manifest, child, model.fields(added_fields, fields.others))):
             return None
         meta = manifest["metadata"]
         if meta.get("ownerReferences") != child["metadata"].get("ownerReferences"):
             return None
         marks: list[tuple[str, tuple[str, ...]]] = [(part, tuple(meta[part])) for part in PARTS if part in meta]
-        return Shape(claim.intent, marks, model.fields(handler_fields, fields.others))
+        return Shape(ownership.options, marks, model.fields(handler_fields, fields.others))
 
 
-def find_unchanged_apply(executor: Executor, resource: Resource, manifest: Raw, claim: Claim) -> Unchanged | None:
+def find_unchanged_apply(
+    executor: Executor, resource: Resource, manifest: Raw, ownership: Ownership
+) -> Unchanged | None:
     """Return a `cluster.apply` whose only owner is the handled object, if it would change nothing."""
     meta = dict(manifest["metadata"])
     if executor.handled is None or meta.pop("ownerReferences") != [owner_reference(executor.handled.raw)]:
         return None
 
-    def add_marks(empty: Raw, child: Raw) -> tuple[Raw, Claim]:
-        empty["metadata"]["ownerReferences"] = [claim.reference]
-        return claim.with_origin(empty, stored=claim.marks_of(child, executor.state.author.operator)), claim
+    def add_marks(empty: Raw, child: Raw) -> tuple[Raw, Ownership]:
+        empty["metadata"]["ownerReferences"] = [ownership.reference]
+        return ownership.with_origin(empty, stored=ownership.marks_of(child, executor.state.author.operator)), ownership
 
-    options = (claim.intent.adopt, claim.intent.defaults.adopts_existing)
-    shapes = ShapeComparison(executor, claim.owner, claim.reference)
-    return shapes.find_unchanged(resource, {**manifest, "metadata": meta}, options, add_marks)
+    marks_key = (ownership.options.adopt, ownership.options.defaults.adopts_existing)
+    shapes = ShapeComparison(executor, ownership.owner, ownership.reference)
+    return shapes.find_unchanged(resource, {**manifest, "metadata": meta}, marks_key, add_marks)
 
 
 def _split(own: Raw) -> tuple[Raw, Raw]:

@@ -11,9 +11,9 @@ from opkit._core.api.body import Raw, identity
 from opkit._core.api.resource import Resource
 from opkit._core.config.defaults import DefaultsInEffect
 from opkit._runtime.apply.state import ApplyState, remember
-from opkit._runtime.children.claims import Author
 from opkit._runtime.children.lifetimes import Lifetime
 from opkit._runtime.children.marks import Marks
+from opkit._runtime.children.ownership import Author
 from opkit._runtime.children.reports import Reports
 
 

@@ -15,16 +15,16 @@ from opkit._core.api.children import DATA_KINDS, annotation_of, group_label_valu
 from opkit._core.api.marks import GROUP_LABEL, KEEP_ANNOTATION, PARTS
 from opkit._core.api.resource import Resource
 from opkit._runtime.apply.field_record import record_key
-from opkit._runtime.children.claims import Claim, has_same_marks
 from opkit._runtime.children.copied_marks import CopiedMarks
 from opkit._runtime.children.cross_namespace import CrossNamespaceChildren
-from opkit._runtime.children.decisions import Intent, WriteAction, decide_write
+from opkit._runtime.children.decisions import ChildOptions, WriteAction, decide_write
 from opkit._runtime.children.definitions import Definitions
 from opkit._runtime.children.executor import Executor
 from opkit._runtime.children.failures import Failures
 from opkit._runtime.children.listed import Listed, pack, unpack
 from opkit._runtime.children.manifests import add_owner, manifest_of, owner_reference
 from opkit._runtime.children.marks import Marks, Relation, is_cross_namespace
+from opkit._runtime.children.ownership import Ownership, has_same_marks
 from opkit._runtime.children.parent import Parent
 from opkit._runtime.children.pruning import Pruner
 from opkit._runtime.children.shapes import ShapeComparison, Unchanged
@@ -51,7 +51,7 @@ class _Child:
     resource: Resource
     manifest: Raw
     """The manifest with the marks of a new child."""
-    claim: Claim
+    ownership: Ownership
     known_marks: Marks | None = None
     """The marks of the cached child, if they differ from the manifest's."""
     unchanged: Unchanged | None = None
@@ -133,9 +133,9 @@ class ChildSync:
             manifest = {**manifest, "metadata": dict(manifest["metadata"])}
             del manifest["metadata"]["namespace"]
 
-        def add_marks(empty: Raw, cached: Raw) -> tuple[Raw, Claim] | None:
+        def add_marks(empty: Raw, cached: Raw) -> tuple[Raw, Ownership] | None:
             child = self._mark(listed._replace(manifest=empty), resource, label, adopt, [cached])
-            return (child.manifest, child.claim) if child.known_marks is None else None
+            return (child.manifest, child.ownership) if child.known_marks is None else None
 
         unchanged = self._shapes.find_unchanged(resource, manifest, (label, adopt, listed.is_retained), add_marks)
         if unchanged is not None and unchanged.caches[0].has_selector:
@@ -173,8 +173,10 @@ class ChildSync:
     def _as_child(self, listed: Listed, unchanged: Unchanged) -> _Child:
         """Return an unchanged child with all that its apply needs, in case it changes while others are written."""
         manifest = {**listed.manifest, "metadata": unchanged.manifest["metadata"]}
-        claim = Claim(self._parent.raw, self._reference, unchanged.intent, self._state.author, self._parent.manager)
-        return _Child(unchanged.resource, manifest, claim, unchanged=unchanged)
+        ownership = Ownership(
+            self._parent.raw, self._reference, unchanged.options, self._state.author, self._parent.manager
+        )
+        return _Child(unchanged.resource, manifest, ownership, unchanged=unchanged)
 
     async def _prepare(self, listed: Listed, label: str, adopt: bool | None) -> _Child:
         manifest = listed.manifest
@@ -198,7 +200,7 @@ class ChildSync:
         manifest = CopiedMarks([parent.raw], listed.manifest, is_child=True).removed_from(listed.manifest)
         # All children of a cluster-scoped object are outside its namespace.
         is_strict = adopt is None and parent.crosses_namespaces and not parent.resource.namespaced
-        intent = Intent(
+        options = ChildOptions(
             group=label,
             adopt=False if is_strict else adopt,
             holds_data=resource.kind_key in DATA_KINDS,
@@ -207,16 +209,18 @@ class ChildSync:
             is_cross_namespace=parent.crosses_namespaces and is_cross_namespace(parent.raw, manifest),
             defaults=self._state.defaults.values,
         )
-        if not intent.is_cross_namespace:
+        if not options.is_cross_namespace:
             add_owner(manifest, parent.raw, self._reference)
-        claim = Claim(parent.raw, self._reference, intent, self._state.author, parent.manager)
-        child = _Child(resource, claim.marked(manifest, intent.usual_action, next(iter(cached_bodies), None)), claim)
+        ownership = Ownership(parent.raw, self._reference, options, self._state.author, parent.manager)
+        child = _Child(
+            resource, ownership.marked(manifest, options.usual_action, next(iter(cached_bodies), None)), ownership
+        )
         if _key_of(resource, manifest) == _key_of(parent.resource, parent.raw):
             raise ValueError(f"cluster.sync(): {_describe(child)} is the handled object, which can't own itself")
         for cached in cached_bodies:
             if not has_same_marks(child.manifest, cached):
                 self._follow_marks(child, cached)
-            if not intent.is_create_only:
+            if not options.is_create_only:
                 # The record changes only with the other fields, so it is computed only for an apply that is sent.
                 record = record_key(parent.manager)
                 child.manifest["metadata"]["annotations"][record] = annotation_of(cached, record) or ""
@@ -224,9 +228,9 @@ class ChildSync:
 
     def _follow_marks(self, child: _Child, stored: Raw) -> None:
         """Note the marks of a stored child, and name another author in its manifest if that one must stay."""
-        child.known_marks = child.claim.marks_of(stored, self._state.author.operator)
-        child.claim.author = self._state.author_for(stored, child.known_marks)
-        child.manifest = child.claim.marked(child.manifest, child.claim.intent.usual_action, stored)
+        child.known_marks = child.ownership.marks_of(stored, self._state.author.operator)
+        child.ownership.author = self._state.author_for(stored, child.known_marks)
+        child.manifest = child.ownership.marked(child.manifest, child.ownership.options.usual_action, stored)
 
     async def _resource_of(self, manifest: Raw) -> Resource:
         """Return the resource of a child. One that an earlier child defines need not be served yet."""
@@ -276,26 +280,28 @@ class ChildSync:
 
     async def _check_stored(self, child: _Child) -> None:
         """Raise before any write if the cache suggests, and the server confirms, that a child is not ours to write."""
-        intent = child.claim.intent
-        if intent.is_cross_namespace:
+        options = child.ownership.options
+        if options.is_cross_namespace:
             CrossNamespaceChildren(self._parent, self._executor).check_watched(child.manifest)
         if (marks := child.known_marks) is None:
             return
-        is_suspect = marks.group not in (None, intent.group) or decide_write(marks, intent) is WriteAction.REJECT
+        is_suspect = marks.group not in (None, options.group) or decide_write(marks, options) is WriteAction.REJECT
         # Only `managedFields` tells a second installation from a backup that was applied over the child.
-        is_contested = self._state.author.installation not in (None, child.claim.author.installation)
+        is_contested = self._state.author.installation not in (None, child.ownership.author.installation)
         if (is_suspect or is_contested) and (live := await self._executor.get(child.resource, child.manifest)):
             self._check_not_taken(child, live)
             self._follow_marks(child, live)
 
     def _check_not_taken(self, child: _Child, live: Raw) -> None:
-        marks = child.claim.marks_of(live, self._state.author.operator)
-        if decide_write(marks, child.claim.intent) is WriteAction.REJECT:
-            self._executor.planner(child.claim).report(WriteAction.REJECT, live, marks)
+        marks = child.ownership.marks_of(live, self._state.author.operator)
+        if decide_write(marks, child.ownership.options) is WriteAction.REJECT:
+            self._executor.planner(child.ownership).report(WriteAction.REJECT, live, marks)
         # Each controller would overwrite the label, and so trigger the other, forever.
-        if marks.group not in (None, child.claim.intent.group) and (rivals := self._parent.rivals(marks)):
+        if marks.group not in (None, child.ownership.options.group) and (
+            other_controllers := self._parent.other_controllers(marks)
+        ):
             raise ValueError(
-                f"cluster.sync(): {_describe(child)} is also synced by the controller {min(rivals)}; list it in only "
+                f"cluster.sync(): {_describe(child)} is also synced by the controller {min(other_controllers)}; list it in only "
                 f"one. To move it, remove its label {GROUP_LABEL} while the operator is stopped"
             )
 
@@ -318,13 +324,13 @@ class ChildSync:
         self._synced.children |= keys
 
     async def _write_all(self, children: Sequence[_Child], failures: Failures) -> list[Body]:
-        if outside := [child for child in children if child.claim.intent.is_cross_namespace]:
+        if outside := [child for child in children if child.ownership.options.is_cross_namespace]:
             await self._prepare_owner(outside)
         stored = []
         for child in children:
             try:
                 if not failures.blocks(child.manifest):
-                    write = self._write_outside if child.claim.intent.is_cross_namespace else self._write
+                    write = self._write_outside if child.ownership.options.is_cross_namespace else self._write
                     stored.append(await write(child))
             except ApiError as error:
                 failures.add(child.manifest, error)
@@ -333,7 +339,7 @@ class ChildSync:
     async def _prepare_owner(self, outside: Sequence[_Child]) -> None:
         """Give the owner what deletes its cross-namespace children, in place of what its predecessor had."""
         lifetime = CrossNamespaceChildren(self._parent, self._executor)
-        if not all(child.claim.intent.is_retained for child in outside):
+        if not all(child.ownership.options.is_retained for child in outside):
             lifetime.note_listed()
             await lifetime.prepare()
         known = [child.known_marks for child in outside if child.known_marks is not None]
@@ -357,17 +363,17 @@ class ChildSync:
             return self._skip(child.unchanged)
         if self._earlier_crds.of(child.manifest) is not None:
             child.resource = await self._executor.targets.resolve_kind(child.manifest)
-        if child.claim.intent.is_create_only:
+        if child.ownership.options.is_create_only:
             stored = await self._create_once(child)
         else:
-            stored = await self._executor.apply(child.resource, child.manifest, child.claim, force=True)
+            stored = await self._executor.apply(child.resource, child.manifest, child.ownership, force=True)
         replaced = child.known_marks and child.known_marks.provenance
         if self._state.has_default_name or (replaced and replaced.operator != self._state.author.operator):
             self._state.note_synced(self._parent.raw, stored)
         return stored
 
     async def _create_once(self, child: _Child) -> Body:
-        if (cached := self._executor.find_created(child.resource, child.manifest, child.claim)) is not None:
+        if (cached := self._executor.find_created(child.resource, child.manifest, child.ownership)) is not None:
             return Body.of(cached)
         # Read first: a create is a write for admission and quotas, even if the object exists.
         live = await self._executor.get(child.resource, child.manifest)
@@ -377,10 +383,10 @@ class ChildSync:
             except AlreadyExists:
                 if (live := await self._executor.get(child.resource, child.manifest)) is None:
                     raise
-        if child.claim.has_final_marks(child.manifest, live, self._state.author.operator):
+        if child.ownership.has_final_marks(child.manifest, live, self._state.author.operator):
             return Body.of(live)
         self._check_not_taken(child, live)
-        return Body.of(await self._executor.mark(child.resource, live, child.claim))
+        return Body.of(await self._executor.mark(child.resource, live, child.ownership))
 
 
 def _describe(child: _Child | Unchanged) -> str:

@@ -77,7 +77,7 @@ class HandlerTools:
         """
         Return a handler's `fencing_token` argument: a fencing token that increases whenever leadership changes hands.
         """
-        return self._runtime.leader_state.term
+        return self._runtime.leader_state.fencing_token
 
     def memo(self, run: Run) -> Memo:
         """Return a handler's `memo` argument: the object's in-memory dict, which is kept between reconciles."""

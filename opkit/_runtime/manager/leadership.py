@@ -60,7 +60,7 @@ class LeadershipManager:
         A future that fails with `LeadershipLost` if a reconcile is still active when another replica may take over.
         """
         self._latest_status: ElectionStatus | None = None
-        self.sharing: ShardHandover | None = None
+        self.shard_handover: ShardHandover | None = None
         """The component that moves shards of objects to and from other replicas, or `None` without sharding."""
         self._runtime: Runtime | None = None
         self._watches: Watches | None = None
@@ -105,24 +105,24 @@ class LeadershipManager:
         elif status.state is ElectionState.SUSPECT and self.leader_state.phase is LeaderPhase.LEADING:
             self._on_suspect(status)
         elif status.state is ElectionState.STANDBY and status.holder:
-            if self.sharing is None:
+            if self.shard_handover is None:
                 self._log(logging.INFO, "Waiting for leader lease, held by %s.", status.holder)
             self._check_holder(status)
-        if self.sharing is not None:
-            self.sharing.follow(status, self._watches)
+        if self.shard_handover is not None:
+            self.shard_handover.follow(status, self._watches)
             if status.shard_map is not None and status.map is not None and status.map.isdigit():
-                self.leader_state.term = int(status.map)  # increases with every reassignment of shards
+                self.leader_state.fencing_token = int(status.map)  # increases with every reassignment of shards
 
     def _on_leading(self, status: ElectionStatus) -> None:
         """Start work, or resume it after a late renewal."""
         if self.leader_state.phase is LeaderPhase.STANDBY:
             if not status.identity:
                 self._log(logging.INFO, "Acquired leadership from the custom elector.")
-            elif self.sharing is None:
+            elif self.shard_handover is None:
                 self._log(logging.INFO, "Acquired leader lease as %s.", status.identity)
             else:
                 self._log(logging.INFO, "Joined the sharded replicas as %s.", status.identity)
-            self.gain(status.epoch, status.term)
+            self.gain(status.epoch, status.fencing_token)
         elif self.leader_state.phase is LeaderPhase.OVERDUE:
             self._log(logging.INFO, "Renewed the Lease; resuming work.")
             self.leader_state.note_renewed()
@@ -168,8 +168,8 @@ class LeadershipManager:
     def leadership(self, mode: LeaderElectionMode) -> Leadership:
         """Return a snapshot of this replica's leadership."""
         found = Leadership.of(mode, self._latest_status, self.leader_state.now(), self._since)
-        if self.sharing is not None and found.fencing_token is not None:
-            found.fencing_token = self.leader_state.term  # that of the shard assignment, which handlers get
+        if self.shard_handover is not None and found.fencing_token is not None:
+            found.fencing_token = self.leader_state.fencing_token  # that of the shard assignment, which handlers get
         return found
 
     def owner(self, kind: str, raw: Raw) -> ShardMember | None:
@@ -177,13 +177,13 @@ class LeadershipManager:
         status = self._latest_status
         if status is None:
             return None
-        if self.sharing is None:
+        if self.shard_handover is None:
             from opkit._core.sharding import ShardMember  # lazy: most operators have no election
 
             return ShardMember(status.holder) if status.holder else None
         if status.shard_map is None:
             return None
-        name = status.shard_map.owner(self.sharing.shares.shard_of(raw), kind)
+        name = status.shard_map.owner(self.shard_handover.shares.shard_of(raw), kind)
         return status.shard_map.members[name] if name is not None else None
 
     async def find_owner(self, served: ServedResource, name: str, namespace: str | None) -> ShardMember | None:
@@ -246,9 +246,9 @@ class LeadershipManager:
         for served in self._watches or ():
             takeover.suspend(served)
 
-    def gain(self, epoch: int = 0, term: int | None = None) -> None:
+    def gain(self, epoch: int = 0, fencing_token: int | None = None) -> None:
         """Start working as the leader, and reconcile every cached object."""
-        self.leader_state.gain(epoch, term)
+        self.leader_state.gain(epoch, fencing_token)
         if self._watches is None:
             return
         for served in self._watches:
@@ -260,7 +260,7 @@ class LeadershipManager:
         """Start working as the leader at the application's request. The expiry of a Lease still applies."""
         status = self._status
         if status is not None and status.state is ElectionState.LEADING:
-            self.gain(status.epoch, self.leader_state.term)
+            self.gain(status.epoch, self.leader_state.fencing_token)
         else:
             self.gain()
 

@@ -37,7 +37,7 @@ from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.shared_queue import find_problems
 from opkit._runtime.apply.manager_migration import ManagerMigration
 from opkit._runtime.apply.state import ApplyState
-from opkit._runtime.children.claims import Author
+from opkit._runtime.children.ownership import Author
 from opkit._runtime.children.state import ChildrenState
 from opkit._runtime.controller.current_state import LAST_PATCH
 from opkit._runtime.handlers.invoker import Invoker
@@ -447,7 +447,7 @@ class Manager:
         cached_shards = (
             CachedShards(shares) if isinstance(shares, ShardMapOwnership) and not settings.cache_all_shards else None
         )
-        self.leading.sharing = ShardHandover(
+        self.leading.shard_handover = ShardHandover(
             shares, self.clock, settings.handover_grace, acknowledge_map, self._counters.lease, cached_shards
         )
 
@@ -608,7 +608,9 @@ class Manager:
             namespaces=self._namespaces,
             clusterwide=self._clusterwide,
             on_listed=self._on_listed,
-            cached_shards=self.leading.sharing.cached_shards if self.leading.sharing is not None else None,
+            cached_shards=self.leading.shard_handover.cached_shards
+            if self.leading.shard_handover is not None
+            else None,
         )
         writer.set_lookup(watches.caches.get)
         children.reports.post_event = lambda owner, message: runtime.events.post(

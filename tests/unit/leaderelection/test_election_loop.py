@@ -58,7 +58,7 @@ class Field:
         self.server = Server(store, self.loop.time)
         self.leases = store.endpoint("coordination.k8s.io", "v1", "leases")
         self.reported = {}
-        self.last_calls = []
+        self.stop_deadlines = []
 
     def enter(self, identity="a", **options):
         """Start an election loop for a new candidate."""
@@ -73,7 +73,7 @@ class Field:
                 clock=self.clock,
                 random=random.Random(identity),
                 announce=lambda status: reported.append((self.loop.time(), status)),
-                last_call=lambda: self.last_calls.append(self.loop.time()),
+                on_stop_deadline=lambda: self.stop_deadlines.append(self.loop.time()),
                 **options,
             )
 
@@ -239,15 +239,15 @@ def test_leader_without_renewals_is_suspended_at_the_deadline(field):
     field.advance(30)
     moment, status = field.reported["a"][-1]
     assert status.state is ElectionState.SUSPECT and moment == pytest.approx(renewed + TIMES.deadline)
-    assert field.last_calls == [pytest.approx(renewed + TIMES.duration - 1)]
+    assert field.stop_deadlines == [pytest.approx(renewed + TIMES.duration - 1)]
 
 
-def test_recovered_leader_gets_no_last_call(field):
+def test_recovered_leader_has_no_stop_deadline(field):
     field.enter()
     field.advance(5)
     field.server.faults.fail("*").unreachable(5)
     field.advance(60)
-    assert ElectionState.SUSPECT in field.states() and field.last_calls == []
+    assert ElectionState.SUSPECT in field.states() and field.stop_deadlines == []
 
 
 def test_unresponsive_operator_does_not_renew(field):
@@ -258,7 +258,7 @@ def test_unresponsive_operator_does_not_renew(field):
     renewed = field.server.times("update")[-1]
     field.advance(30)
     assert field.reported["a"][-1][0] == pytest.approx(renewed + TIMES.deadline)
-    assert field.states()[-1] is ElectionState.SUSPECT and field.last_calls == [
+    assert field.states()[-1] is ElectionState.SUSPECT and field.stop_deadlines == [
         pytest.approx(renewed + TIMES.duration - 1)
     ]
     assert field.server.times("update")[-1] == renewed

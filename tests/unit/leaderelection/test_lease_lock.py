@@ -183,18 +183,18 @@ def test_other_pod_waits_for_the_whole_duration():
 
 
 def test_each_transition_increments_the_count_and_the_term(replica_group):
-    terms = [replica_group.leader.status().term]
+    fencing_tokens = [replica_group.leader.status().fencing_token]
     transitions = replica_group.lease["spec"]["leaseTransitions"]
     replica_group.join(replica_group.make)
     replica_group.leader.stop()
     replica_group.run(1)
-    terms.append(replica_group.leader.status().term)
+    fencing_tokens.append(replica_group.leader.status().fencing_token)
     assert replica_group.lease["spec"]["leaseTransitions"] == transitions + 1
     replica_group.leader.kill()
     replica_group.delete()
     replica_group.run(20)
-    terms.append(replica_group.leader.status().term)
-    assert terms == sorted(set(terms))
+    fencing_tokens.append(replica_group.leader.status().fencing_token)
+    assert fencing_tokens == sorted(set(fencing_tokens))
 
 
 def test_lease_with_a_shard_map_is_not_acquired(replica_group):

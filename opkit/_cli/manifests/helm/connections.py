@@ -133,8 +133,8 @@ def _connect_argument(argument: str) -> Iterator[str | Block]:
         yield Block(f"if {_is_in_extra_env(names)}", [Code(f'{{{{- fail "{message}" }}}}')])
         yield Block(EACH_WATCHED, [argument]) if WATCHED in argument else item
     else:
-        rivals = _variables_of("watch-namespace") if option == "all-namespaces" else []
-        yield Block(f"if not {_is_in_extra_env([*names, *rivals])}", [item])
+        overridden_by = _variables_of("watch-namespace") if option == "all-namespaces" else []
+        yield Block(f"if not {_is_in_extra_env([*names, *overridden_by])}", [item])
 
 
 def _plain_argument(option: Option) -> Block:

@@ -61,10 +61,10 @@ def test_a_broken_replica_leads_if_no_other_does(start, broken, has_lease):
     broken.update({"pod-0", "pod-1"})
     group = start(2, has_lease=has_lease)
     until(group, lambda: group.leader is not None, within=10 if has_lease else DURATION + 10)
-    term = group.leader.operator.leadership().fencing_token
+    fencing_token = group.leader.operator.leadership().fencing_token
     for _ in range(30):
         group.advance(2)
-        assert group.leader.operator.leadership().fencing_token == term
+        assert group.leader.operator.leadership().fencing_token == fencing_token
     assert copied(group) == "1"
 
 

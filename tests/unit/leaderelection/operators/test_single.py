@@ -97,13 +97,13 @@ def test_only_the_leader_reconciles_but_all_replicas_cache(led):
 
 def test_lease_records_a_unique_identity_and_an_increasing_term(led):
     replica_group = led()
-    terms, names = [], []
+    fencing_tokens, names = [], []
     for number in range(3):
         leader = replica_group.leader
         part, lease = leader.operator.leadership(), replica_group.get("leases", "op").spec
         assert part.identity == lease["holderIdentity"] and part.identity.startswith(f"{leader.name}_")
         assert lease["leaseTransitions"] == (number + 1 if number < 2 else 1)
-        terms.append(part.fencing_token)
+        fencing_tokens.append(part.fencing_token)
         names.append(part.identity)
         leader.stop()
         until(replica_group, lambda leader=leader: not leader.is_running)
@@ -116,7 +116,7 @@ def test_lease_records_a_unique_identity_and_an_increasing_term(led):
             for replica in replica_group:
                 replica.restart()
         replica_group.settle()
-    assert terms == sorted(set(terms)) and len(set(names)) == 3
+    assert fencing_tokens == sorted(set(fencing_tokens)) and len(set(names)) == 3
 
 
 def test_configured_identity_gets_a_unique_suffix(led):
@@ -299,10 +299,10 @@ def test_lost_renewal_responses_do_not_end_leadership(led):
     replica_group = led()
     replica_group.advance(30)
     leader = replica_group.leader
-    term = leader.operator.leadership().fencing_token
+    fencing_token = leader.operator.leadership().fencing_token
     leader.cut(8, requests=False)
     replica_group.advance(60)
-    assert leader.operator.leadership().fencing_token == term and runs(replica_group)[leader.name] == 1
+    assert leader.operator.leadership().fencing_token == fencing_token and runs(replica_group)[leader.name] == 1
 
 
 @pytest.mark.rule("11.7")
@@ -312,7 +312,7 @@ def test_api_outage_restarts_no_process_and_repeats_no_reconcile(led, seconds):
     replica_group = led(n=3)
     replica_group.add("webapps", "other", spec={"n": 1})
     replica_group.settle()
-    leader, process, term = (
+    leader, process, fencing_token = (
         replica_group.leader,
         replica_group.leader.process,
         replica_group.leader.operator.leadership().fencing_token,
@@ -320,7 +320,11 @@ def test_api_outage_restarts_no_process_and_repeats_no_reconcile(led, seconds):
     before = runs(replica_group)
     replica_group.api.down(seconds)
     replica_group.advance(seconds + 10)
-    assert (replica_group.leader, leader.process, leader.operator.leadership().fencing_token) == (leader, process, term)
+    assert (replica_group.leader, leader.process, leader.operator.leadership().fencing_token) == (
+        leader,
+        process,
+        fencing_token,
+    )
     assert runs(replica_group) == before
     change(replica_group, 2)
     replica_group.settle()
@@ -341,10 +345,10 @@ def test_leader_is_elected_after_every_outage(led):
 def test_slow_renewal_does_not_end_leadership(led):
     replica_group = led()
     leader = replica_group.leader
-    term = leader.operator.leadership().fencing_token
+    fencing_token = leader.operator.leadership().fencing_token
     replica_group.fail("update", "leases").delay(3)
     replica_group.advance(120)
-    assert replica_group.leader is leader and leader.operator.leadership().fencing_token == term
+    assert replica_group.leader is leader and leader.operator.leadership().fencing_token == fencing_token
 
 
 # Suspended leadership.
@@ -615,12 +619,12 @@ def test_clock_drift_causes_no_overlap(led):
 def test_deleted_lease_is_recreated_by_its_holder(led):
     replica_group = led(n=3)
     replica_group.settle()
-    leader, term = replica_group.leader, replica_group.leader.operator.leadership().fencing_token
+    leader, fencing_token = replica_group.leader, replica_group.leader.operator.leadership().fencing_token
     replica_group.lease("op").delete()
     assert until(replica_group, lambda: replica_group.exists("leases", "op"), step=0.01) < 0.1
     assert until(replica_group, lambda: leader.is_leader, step=0.01) < 0.1
     replica_group.advance(60)
-    assert leader.operator.leadership().fencing_token == term and sum(runs(replica_group).values()) == 1
+    assert leader.operator.leadership().fencing_token == fencing_token and sum(runs(replica_group).values()) == 1
 
 
 def test_lease_deleted_during_a_partition_is_not_acquired_early(led):
@@ -656,12 +660,15 @@ def test_edited_lease_duration_ends_leadership_and_is_respected(led):
 
 def test_added_labels_and_annotations_are_preserved(led):
     replica_group = led()
-    leader, term = replica_group.leader, replica_group.leader.operator.leadership().fencing_token
+    leader, fencing_token = replica_group.leader, replica_group.leader.operator.leadership().fencing_token
     for number in range(5):
         replica_group.modify(("leases", "op"), {"metadata": {"labels": {"a": str(number)}, "annotations": {"b": "c"}}})
         replica_group.advance(3)
     meta = replica_group.get("leases", "op").metadata
-    assert leader.operator.leadership().fencing_token == term and (meta["labels"], meta["annotations"]["b"]) == (
+    assert leader.operator.leadership().fencing_token == fencing_token and (
+        meta["labels"],
+        meta["annotations"]["b"],
+    ) == (
         {"a": "4"},
         "c",
     )
@@ -718,9 +725,9 @@ def test_missing_rbac_permissions_abort_startup_with_the_rule_to_add(replicas, r
 
 def test_revoked_rbac_permission_suspends_leadership(led, caplog):
     replica_group = led()
-    leader, term = replica_group.leader, replica_group.leader.operator.leadership().fencing_token
+    leader, fencing_token = replica_group.leader, replica_group.leader.operator.leadership().fencing_token
     replica_group.fail("update", "leases").times(5, status=403)
     assert until(replica_group, lambda: not leader.is_leader) < DEADLINE + 0.1
     assert until(replica_group, lambda: leader.is_leader) < 5
-    assert leader.operator.leadership().fencing_token == term
+    assert leader.operator.leadership().fencing_token == fencing_token
     assert caplog.text.count("rejects writes of the Lease default/op: 403") == 1

@@ -12,7 +12,7 @@ import opkit
 from opkit._apiserver.cluster import SimulatedCluster
 from opkit._apiserver.writes.options import Options
 from opkit._client.injected.writes import parse_write
-from opkit._runtime.children.claims import Claim
+from opkit._runtime.children.ownership import Ownership
 from opkit.testing._connection import ProcessConnection
 
 APPS = ("example.com", "v1", "apps")
@@ -311,7 +311,7 @@ def test_a_skip_does_not_count_for_another_field_manager(scene):
 @pytest.mark.rule("7.25")
 def test_a_change_of_the_status_does_not_repeat_the_decision_on_the_ownership(scene, mocker):
     op = scene.start(deployment())
-    decide = mocker.spy(Claim, "is_settled")
+    decide = mocker.spy(Ownership, "is_settled")
     for replicas in range(1, 4):
         assert scene.applies(lambda n=replicas: op.modify_status(("deployments", "c"), {"replicas": n})) == 0
         assert scene.returned.status == {"replicas": replicas}

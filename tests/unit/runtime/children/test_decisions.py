@@ -5,7 +5,14 @@ import itertools
 
 import pytest
 
-from opkit._runtime.children.decisions import Intent, PruneAction, PruneContext, WriteAction, decide_prune, decide_write
+from opkit._runtime.children.decisions import (
+    ChildOptions,
+    PruneAction,
+    PruneContext,
+    WriteAction,
+    decide_prune,
+    decide_write,
+)
 from opkit._runtime.children.marks import Marks, Relation
 
 OWNER = Relation.OWNER
@@ -25,15 +32,15 @@ STATES = {
     "annotated": dataclasses.replace(OWNED, keep="true"),
     "retained": Marks(controller=OWNER, synced_for=OWNER, keep="retained"),
 }
-# Each is an intent, and whether the owner is terminating.
+# Each has a child's options, and whether the owner is terminating.
 COLUMNS = {
-    "ordinary": (Intent("g"), False),
-    "data": (Intent("g", holds_data=True), False),
-    "adopt": (Intent("g", holds_data=True, adopt=True), False),
-    "strict": (Intent("g", adopt=False), False),
-    "retain": (Intent("g", is_create_only=True, is_retained=True), False),
-    "apply": (Intent(), False),
-    "finalizer": (Intent("g"), True),
+    "ordinary": (ChildOptions("g"), False),
+    "data": (ChildOptions("g", holds_data=True), False),
+    "adopt": (ChildOptions("g", holds_data=True, adopt=True), False),
+    "strict": (ChildOptions("g", adopt=False), False),
+    "retain": (ChildOptions("g", is_create_only=True, is_retained=True), False),
+    "apply": (ChildOptions(), False),
+    "finalizer": (ChildOptions("g"), True),
 }
 WRITES = """
                    ordinary  data     adopt    strict   retain   apply    finalizer
@@ -75,13 +82,13 @@ def test_a_listed_object(row):
 )
 def test_a_listed_object_in_another_namespace(adopt, synced_for, is_terminating, action):
     marks = Marks(synced_for=synced_for, is_from_other_namespace=True)
-    assert decide_write(marks, Intent("g", adopt, is_cross_namespace=True), is_terminating).name == action
+    assert decide_write(marks, ChildOptions("g", adopt, is_cross_namespace=True), is_terminating).name == action
 
 
 @pytest.mark.rule("7.29")
 def test_nothing_is_adopted_before_the_owner_is_read():
-    for marks, (intent, _) in itertools.product(STATES.values(), COLUMNS.values()):
-        assert decide_write(marks, intent) is not WriteAction.ADOPT
+    for marks, (options, _) in itertools.product(STATES.values(), COLUMNS.values()):
+        assert decide_write(marks, options) is not WriteAction.ADOPT
 
 
 @pytest.mark.rule("13.15")
@@ -92,7 +99,7 @@ def test_nothing_is_adopted_before_the_owner_is_read():
         ({"group": "other"}, {}, "IGNORE"),
         ({"controller": Relation.PREDECESSOR}, {}, "IGNORE"),
         ({"synced_for": Relation.NONE}, {}, "IGNORE"),
-        ({}, {"rivals": ["opkit/other"]}, "IGNORE"),
+        ({}, {"other_controllers": ["opkit/other"]}, "IGNORE"),
         ({"keep": "retained", "has_reference": False}, {}, "IGNORE"),
         ({"keep": "true", "group": "other"}, {}, "RELEASE"),
         ({"installation": "a"}, {"is_referred_to": True}, "RELEASE"),

@@ -173,9 +173,12 @@ class FeatureScenario(Scenario):
     def repair(self):
         """Do what the errors ask of a user: resolve unknown outcomes (24.5) and restores (24.9), and free the names."""
         for widget in self.oracle.all("Widget"):
-            self.name, intent = name_of(widget), widget["metadata"].get("annotations", {}).get("opkit/external-id", "")
-            is_restored = intent and not intent.startswith(uid_of(widget))
-            is_unresolved = intent and not widget["spec"]["find"]
+            self.name, external_record = (
+                name_of(widget),
+                widget["metadata"].get("annotations", {}).get("opkit/external-id", ""),
+            )
+            is_restored = external_record and not external_record.startswith(uid_of(widget))
+            is_unresolved = external_record and not widget["spec"]["find"]
             if (is_restored or is_unresolved) and "id" not in widget.get("status", {}):
                 ids = self.world.service.ids_of(uid_of(widget))
                 if ids and self.world.defaults:

@@ -20,8 +20,8 @@ class Child:
     is_retained: bool = False
 
     def is_released_without_reference(self, defaults):
-        is_guarded = bool(defaults) or self.is_create_only or self.kind == "PersistentVolumeClaim"
-        return is_guarded and self.namespace == "home" and not self.is_retained
+        needs_marks_to_adopt = bool(defaults) or self.is_create_only or self.kind == "PersistentVolumeClaim"
+        return needs_marks_to_adopt and self.namespace == "home" and not self.is_retained
 
 
 CHILDREN = {

@@ -16,7 +16,7 @@ from opkit._core.api.marks import (
     PROVENANCE_ANNOTATION,
 )
 from opkit._core.api.owner_references import controller_of, has_same_name, qualified_kind, references_of
-from opkit._runtime.children.decisions import Intent, PruneAction, WriteAction, decide_write, needs_origin
+from opkit._runtime.children.decisions import ChildOptions, PruneAction, WriteAction, decide_write, needs_origin
 from opkit._runtime.children.marks import RELEASED, RETAINED, Marks, Relation, origin_of, read_marks
 
 _OWNING = (WriteAction.OWN, WriteAction.ADOPT)
@@ -45,24 +45,24 @@ class Author(NamedTuple):
 
 
 @dataclasses.dataclass(eq=False, slots=True)
-class Claim:
-    """Describe for which owner, and on which terms, a child is written."""
+class Ownership:
+    """Describe for which owner, and with which options, a child is written."""
 
     owner: Raw
     reference: Raw
     """The owner reference, which a retained or cross-namespace child does not get."""
-    intent: Intent
+    options: ChildOptions
     author: Author
     manager: str
 
     @property
     def may_record_origin(self) -> bool:
         """Return whether this is a `cluster.apply` whose child needs `opkit/origin` to be adopted after a restore."""
-        return self.intent.group is None and self.intent.controls and not self.intent.defaults.adopts_existing
+        return self.options.group is None and self.options.controls and not self.options.defaults.adopts_existing
 
     def marks_of(self, child: Raw, operator: str) -> Marks:
         """Read the marks of a stored child."""
-        return read_marks(child, operator, self.owner, self.intent.defaults, self.manager)
+        return read_marks(child, operator, self.owner, self.options.defaults, self.manager)
 
     def with_origin(self, manifest: Raw, action: WriteAction = WriteAction.OWN, stored: Marks | None = None) -> Raw:
         """Return the manifest of a `cluster.apply` with `opkit/origin` if the child needs it, and otherwise without."""
@@ -101,8 +101,8 @@ class Claim:
         if action in (WriteAction.USE, WriteAction.ORPHAN):
             return {}
         changes = self._reference_changes(live, action)
-        is_marked = marks.group is not None or marks.keep is not None or self.intent.is_cross_namespace
-        if not is_marked and action in _OWNING and not (action is WriteAction.ADOPT and self.intent.adopt):
+        is_marked = marks.group is not None or marks.keep is not None or self.options.is_cross_namespace
+        if not is_marked and action in _OWNING and not (action is WriteAction.ADOPT and self.options.adopt):
             return changes  # a child that `sync` did not write stays unlabeled, and so is never pruned
         for part, wanted in self._marks(live, action, live, marks.keep).items():
             stored = metadata(live).get(part) or {}
@@ -112,15 +112,15 @@ class Claim:
 
     def has_final_marks(self, manifest: Raw, child: Raw, operator: str) -> bool:
         """Return whether a create-only child, with its `managedFields`, is the owner's and needs no patch."""
-        if self.intent.is_retained:
+        if self.options.is_retained:
             return has_same_marks(manifest, child)
         marks = self.marks_of(child, operator)
-        action = decide_write(marks, self.intent)
+        action = decide_write(marks, self.options)
         return action is WriteAction.OWN and not marks.is_restored and not self.changes(child, action, marks)
 
     def _reference_changes(self, live: Raw, action: WriteAction) -> Raw:
         """Return the merge patch that adds, updates or removes a create-only child's owner reference."""
-        if self.intent.is_cross_namespace:
+        if self.options.is_cross_namespace:
             return {}
         others = self._other_references(live)
         if action not in _OWNING:
@@ -132,37 +132,37 @@ class Claim:
 
     def is_settled(self, manifest: Raw, child: Raw, operator: str) -> bool:
         """Return whether a marked manifest leaves the ownership of a child as it is, and so needs no read."""
-        if self.intent.group is not None and has_same_marks(manifest, child):
+        if self.options.group is not None and has_same_marks(manifest, child):
             return True  # the marks record an earlier decision with the same result
         marks = self.marks_of(child, operator)
         if self.may_record_origin and marks.group is not None:
             return False  # only `managedFields` shows whether this apply would remove the origin that `sync` wrote
-        if self.intent.is_retained:
+        if self.options.is_retained:
             return marks.keep == RETAINED and marks.controller is marks.synced_for is Relation.OWNER
-        return decide_write(marks, self.intent) is WriteAction.OWN and marks.synced_for is not Relation.PREDECESSOR
+        return decide_write(marks, self.options) is WriteAction.OWN and marks.synced_for is not Relation.PREDECESSOR
 
     def _other_references(self, child: Raw) -> list[Raw]:
-        if self.intent.is_cross_namespace:
+        if self.options.is_cross_namespace:
             return list(references_of(child))
         return [other for other in references_of(child) if not has_same_name(other, self.reference)]
 
     def _marks(self, child: Raw, action: WriteAction, stored: Raw | None, keep: str | None) -> dict[str, _Values]:
-        intent = self.intent
+        options = self.options
         if action in _OWNING:
             keep = None
         elif action is WriteAction.RETAIN:
             keep = RETAINED
         elif action is WriteAction.RELEASE and keep is None:
-            keep = "true" if intent.adopt else RELEASED  # `adopt=True` would undo the latter
-        if intent.group is None:
+            keep = "true" if options.adopt else RELEASED  # `adopt=True` would undo the latter
+        if options.group is None:
             return {} if keep is None else {"annotations": {KEEP_ANNOTATION: keep}}
         if action is WriteAction.USE:
             labels: _Values = dict.fromkeys((GROUP_LABEL, INSTALLATION_LABEL, OWNER_LABEL))
             return {"labels": labels, "annotations": {**dict.fromkeys(ORIGIN_KEYS), KEEP_ANNOTATION: keep}}
-        has_owner_label = intent.is_retained or (intent.is_cross_namespace and action in _OWNING)
+        has_owner_label = options.is_retained or (options.is_cross_namespace and action in _OWNING)
         uid = self.reference["uid"] if has_owner_label or action is not WriteAction.RELEASE else ""
         labels = {
-            GROUP_LABEL: intent.group,
+            GROUP_LABEL: options.group,
             INSTALLATION_LABEL: self.author.installation,
             OWNER_LABEL: uid if has_owner_label else None,
         }
