@@ -1,8 +1,7 @@
 """
 Fixtures for the two compatibility promises: released programs keep working, and stored data stays readable.
 
-Each folder in `releases` was written by that release, with `python -m tests.compat.record`. Never edit or regenerate
-one to make a test pass. The tests are in the `compat` folder of each tier.
+releases/README.md lists the recorded releases. The tests are in the `compat` folder of each tier.
 """
 
 import json
@@ -17,12 +16,14 @@ RELEASES = Path(__file__).with_name("releases")
 ENVIRONMENT = {key: value for key, value in os.environ.items() if not key.startswith(("OPKIT_", "KUBE"))}
 
 # The files of formats that are newer than a release.
-SINCE_0_3 = {"retained.json"}
+SINCE_0_4 = {"shared-cluster.json"}
+SINCE_0_3 = {"retained.json", *SINCE_0_4}
 SINCE_0_2 = {"ownership.json", "external.json", "protected.json", "generated", *SINCE_0_3}
 NOT_RECORDED = {
     "a443451": {"synced.json", "selected.json", "cleanups.json", "certificates.json", *SINCE_0_2},
     "6bd3dff6": SINCE_0_2,
     "34f949f7": SINCE_0_3,
+    "3be14448": SINCE_0_4,
 }
 
 

@@ -23,6 +23,7 @@ from tests.compat import (
     references,
     retained,
     run_module,
+    shared_cluster,
     state_file,
     surface,
 )
@@ -75,6 +76,7 @@ FORMATS = {
     "retained.json": as_json(retained.record_retained),
     "external.json": as_json(external.record_external),
     "protected.json": as_json(references.record_protected),
+    "shared-cluster.json": as_json(shared_cluster.record_shared_cluster),
     "selected.json": as_json(finalizers.record_selected),
     "cleanups.json": as_json(finalizers.record_cleanups),
     "certificates.json": as_json(certificates.record_certificates),

@@ -67,7 +67,7 @@ def test_an_unknown_outcome_is_retried_after_the_grace_period_with_the_same_toke
     assert bucket_of(op) == "bucket-1"
 
 
-def test_an_unknown_outcome_without_find_waits_until_the_intent_is_removed(upgrade):
+def test_an_unknown_outcome_without_find_waits_until_the_record_is_removed(upgrade):
     op, service = upgrade("request lost", can_find=False)
     op.advance(600)
     assert service.buckets == {}
@@ -90,7 +90,7 @@ def test_a_resource_that_has_disappeared_is_replaced(upgrade):
     assert list(service.buckets) == [bucket_of(op)] == ["bucket-2"]
 
 
-def test_a_copied_intent_gives_no_access_to_the_resource(upgrade):
+def test_a_copied_record_gives_no_access_to_the_resource(upgrade):
     op, _ = upgrade("response lost")
     copy = op.add("widgets", "copy", spec={"field": "id"}, annotations=dict(op.get(*SHOP).annotations))
     op.settle()
