@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import collections
 import logging
 import threading
 from typing import Any
 
 from opkit._core.api.body import Raw, metadata
 from opkit._core.api.health import NOT_OBSERVED, OBSERVED_GENERATION
+from opkit._core.bounded_dict import BoundedDict
 from opkit._core.reconcile.report import object_reference
 from opkit._crd.health_status import HEALTH_FIELDS, validate_status
 from opkit._redaction.inputs import repeated_inputs, with_inputs
@@ -23,7 +23,7 @@ _MAX_PATHS = 10
 _MAX_WARNED = 65536
 
 # Hashes of the reported problems, least recently seen first. Synchronous handlers read a status in their own threads.
-_warned: collections.OrderedDict[int, None] = collections.OrderedDict()
+_warned: BoundedDict[int, None] = BoundedDict(_MAX_WARNED)
 _lock = threading.Lock()
 
 
@@ -87,11 +87,9 @@ def _warn(raw: Raw, paths: tuple[str, ...], advice: str) -> None:
     key = hash((meta.get("uid"), name, paths))
     with _lock:
         if key in _warned:
-            _warned.move_to_end(key)
+            _warned.renew(key, None)
             return
         _warned[key] = None
-        if len(_warned) > _MAX_WARNED:
-            _warned.popitem(last=False)
     more = f" and {len(paths) - _MAX_PATHS} more" if len(paths) > _MAX_PATHS else ""
     logger.warning(
         "The status of %s %s fails validation at %s. %s.",

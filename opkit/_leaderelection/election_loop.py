@@ -96,9 +96,9 @@ class ElectionLoop:
         """
         Create the election loop. `count` receives each finished Lease request and its duration in seconds.
 
-        `on_stop_deadline` is called after leadership is lost, a second before another replica may take over, to deal with
-        handlers that are still running. While `is_alive` returns false, the operator's event loop is stalled and the
-        Lease is not renewed.
+        `on_stop_deadline` is called after leadership is lost, a second before another replica may take over, to deal
+        with handlers that are still running. While `is_alive` returns false, the operator's event loop is stalled and
+        the Lease is not renewed.
         """
         self.elector = elector
         self._client = client

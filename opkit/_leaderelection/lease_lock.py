@@ -28,6 +28,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 
 from opkit._core.api.body import Raw, metadata
 from opkit._core.api.marks import HOLDER_ANNOTATION, SUCCESSOR_ANNOTATION, UNREADY_ANNOTATION
+from opkit._core.bounded_dict import BoundedDict
 from opkit._leaderelection.elector import NEVER, ElectionStatus, ElectionTimings, LeaseRequest
 from opkit._leaderelection.lease_metadata import with_metadata
 from opkit._leaderelection.observed_lease import ObservedLease
@@ -39,7 +40,7 @@ from opkit.errors import ApiError
 _MAX_UNCONFIRMED = 32
 
 
-class LeaseClaim:
+class LeaseOwnership:
     """Track this process's writes to one Lease, and until when they make it the leader."""
 
     def __init__(self, times: ElectionTimings) -> None:
@@ -53,13 +54,11 @@ class LeaseClaim:
         """The time until which we may recreate our Lease if it was deleted. No other replica creates it earlier."""
         self.epoch = 0
         self._times = times
-        self._unconfirmed: dict[LeaseRecord, float] = {}
+        self._unconfirmed: BoundedDict[LeaseRecord, float] = BoundedDict(_MAX_UNCONFIRMED)
         """The Lease writes without a response, which may still take effect, with their send times."""
 
     def send(self, record: LeaseRecord, now: float) -> None:
         self._unconfirmed[record] = now
-        while len(self._unconfirmed) > _MAX_UNCONFIRMED:
-            del self._unconfirmed[next(iter(self._unconfirmed))]
 
     def sent(self, record: LeaseRecord) -> float | None:
         """Return when this process sent a Lease write, or `None` if `record` is not one of its unconfirmed writes."""
@@ -74,7 +73,8 @@ class LeaseClaim:
         Record that a Lease write of ours took effect. Older unconfirmed writes are dropped: they would now conflict.
         """
         sent = self._unconfirmed[record]
-        self._unconfirmed = {other: when for other, when in self._unconfirmed.items() if when > sent}
+        for settled in [other for other, when in self._unconfirmed.items() if when <= sent]:
+            del self._unconfirmed[settled]
         if self.record is None:
             self.epoch += 1
         self.record, self.recreate_until = record, NEVER
@@ -144,7 +144,7 @@ class LeaseLock:
         self._check_ready = is_ready
         self._is_ready = is_ready()
         self._seen = ObservedLease(times, random, container_id)
-        self._claim = LeaseClaim(times)
+        self._ownership = LeaseOwnership(times)
         self._fencing_token: int | None = None
         self._sending: tuple[LeaseRequest, float, int | None] | None = None
         """The Lease request in flight, its send time, and the Lease's last known resourceVersion at that time."""
@@ -161,7 +161,7 @@ class LeaseLock:
         if found is not None and not self._seen.is_older(found):
             self._see(found, now)
         elif found is None and self._seen.body is None:
-            if self._claim.record is None:
+            if self._ownership.record is None:
                 self._seen.restart_absence_wait(now)  # it may have existed between two watches
         else:
             self.request_read(now)  # the list is stale, or the server was rolled back; a read decides
@@ -203,7 +203,7 @@ class LeaseLock:
             # Another client changed it, or an earlier write of ours took effect. Read it to find out.
             self._conflicts += 1
             self._must_read = True
-            if request.verb == "create" and self._claim.record is None:
+            if request.verb == "create" and self._ownership.record is None:
                 self._seen.restart_absence_wait(now)  # it exists, but may be deleted again before we read it
             if self._conflicts <= _RACES:
                 self._next_request_at = NEVER
@@ -214,30 +214,30 @@ class LeaseLock:
     def _see(self, body: Raw | None, now: float, version: int | None = None) -> None:
         before, was_absent = self._seen.record, self._seen.body is None
         self._seen.see(body, now, version)
-        record, own = self._seen.record, self._claim.record
-        if (sent := self._claim.sent(record)) is not None:
+        record, own = self._seen.record, self._ownership.record
+        if (sent := self._ownership.sent(record)) is not None:
             if own is None and was_absent and now - sent > _LATE:
                 # The create was too slow, so wait for its expiry as if it were another holder's.
-                self._claim.forget()
+                self._ownership.forget()
                 self._seen.restart_absence_wait(now)
             else:
                 self._confirm(record, body)
         elif own is None:
             if record != before:
-                self._claim.forget()
+                self._ownership.forget()
         elif body is None:
-            self._claim.suspend()
+            self._ownership.suspend()
             self._next_request_at = NEVER
         elif record != own:
-            self._claim.lose()
+            self._ownership.lose()
             self._next_request_at = NEVER
 
     def _confirm(self, record: LeaseRecord, body: Raw | None) -> None:
-        if self._claim.record is None:
+        if self._ownership.record is None:
             self.identity, self._fencing_token = record.holder, version_of(body or {})
-        self._claim.confirm(record)
+        self._ownership.confirm(record)
         if self._is_releasing:
-            self._claim.valid_until = NEVER
+            self._ownership.valid_until = NEVER
 
     def due(self) -> float:
         if self._is_over:
@@ -249,8 +249,8 @@ class LeaseLock:
             return self._next_request_at
         if self._successor():
             # Renew after all if the successor does not take over.
-            return max(self._next_request_at, self._claim.lease_end + self._times.longest_renewal)
-        if self._claim.record is not None:
+            return max(self._next_request_at, self._ownership.lease_end + self._times.longest_renewal)
+        if self._ownership.record is not None:
             return self._next_request_at
         return max(self._next_request_at, self._acquire_at()) if self.may_take else math.inf
 
@@ -261,19 +261,19 @@ class LeaseLock:
     def _should_ask_for_lease(self) -> bool:
         """Return whether this is a ready standby, and no other one has asked the unready holder for the Lease."""
         body = self._seen.body
-        is_candidate = self._is_ready and self.may_take and self._claim.record is None
+        is_candidate = self._is_ready and self.may_take and self._ownership.record is None
         has_unready_holder = annotation_of(body, UNREADY_ANNOTATION) == self._seen.record.holder
         return is_candidate and has_unready_holder and annotation_of(body, SUCCESSOR_ANNOTATION) is None
 
     def _successor(self) -> str:
         """Return the identity of the standby to which this unready holder leaves the Lease, or an empty string."""
-        if self._is_ready or self._claim.record is None:
+        if self._is_ready or self._ownership.record is None:
             return ""
         return annotation_of(self._seen.body, SUCCESSOR_ANNOTATION) or ""
 
     def _update_readiness(self, now: float) -> None:
         is_ready = self._check_ready()
-        if is_ready and not self._is_ready and self._claim.record is None:
+        if is_ready and not self._is_ready and self._ownership.record is None:
             # The acquisition is due earlier now, which must not look as if the process had been suspended.
             self._next_request_at = max(self._next_request_at, min(now, self._acquire_at()))
         self._is_ready = is_ready
@@ -284,12 +284,12 @@ class LeaseLock:
         if now < due:
             return ()
         self._sending = None
-        is_ours, is_absent = self._claim.record is not None, self._seen.body is None
+        is_ours, is_absent = self._ownership.record is not None, self._seen.body is None
         if self._is_releasing and (not is_ours or is_absent or not self._releases):
             self._is_over = True
             return ()
-        if is_ours and is_absent and now >= self._claim.recreate_until:
-            self._claim.lose()  # others may acquire it before we can recreate it
+        if is_ours and is_absent and now >= self._ownership.recreate_until:
+            self._ownership.lose()  # others may acquire it before we can recreate it
             self._next_request_at = NEVER
             return ()
         if self._must_read:
@@ -308,7 +308,7 @@ class LeaseLock:
 
     def trust_absence(self, now: float) -> None:
         """Allow a missing Lease to be created at once, without waiting a lease duration, because it had no holder."""
-        if self._claim.record is None and self._seen.body is None:
+        if self._ownership.record is None and self._seen.body is None:
             self._seen.trust_absence(now)
 
     def renew_soon(self) -> None:
@@ -317,11 +317,11 @@ class LeaseLock:
 
     def _renewal_record(self, wall: datetime.datetime, now: float) -> LeaseRecord:
         """Return the holder record to write to the Lease: ours with a new `renewTime`, or a new one to acquire it."""
-        before = self._claim.record or LeaseRecord(
+        before = self._ownership.record or LeaseRecord(
             self.identity, acquired=stamp(wall), transitions=self._seen.record.transitions + 1
         )
         record = dataclasses.replace(before, renewed=self._stamp(wall), duration=self._times.duration)
-        self._claim.send(record, now)
+        self._ownership.send(record, now)
         return record
 
     def _release_record(self, wall: datetime.datetime) -> LeaseRecord:
@@ -330,7 +330,7 @@ class LeaseLock:
 
     def _stamp(self, wall: datetime.datetime) -> str:
         """Return a `renewTime` for a Lease write, advanced by microseconds if needed to make the write unique."""
-        taken = self._claim.stamps() | {self._seen.record.renewed}
+        taken = self._ownership.stamps() | {self._seen.record.renewed}
         while stamp(wall) in taken:
             wall += datetime.timedelta(microseconds=1)
         return stamp(wall)
@@ -368,23 +368,24 @@ class LeaseLock:
     def release(self) -> None:
         self.may_take, self._is_releasing = False, True
         # Stop all writes before another replica can see that the Lease is free.
-        self._claim.valid_until = self._claim.recreate_until = self._next_request_at = NEVER
+        self._ownership.valid_until = self._ownership.recreate_until = self._next_request_at = NEVER
 
     def state(self, now: float) -> ElectionState:
         if self._is_over:
             return ElectionState.STOPPED
-        if self._claim.record is None:
+        if self._ownership.record is None:
             return ElectionState.STANDBY
-        return ElectionState.LEADING if now < self._claim.valid_until else ElectionState.SUSPECT
+        return ElectionState.LEADING if now < self._ownership.valid_until else ElectionState.SUSPECT
 
     def status(self, now: float) -> ElectionStatus:
-        claim, seen = self._claim, self._seen
+        ownership = self._ownership
+        seen = self._seen
         holder = "a group of sharded replicas" if seen.is_shared else seen.record.holder
         return ElectionStatus(
             self.state(now),
-            claim.valid_until,
-            claim.lease_end,
-            claim.epoch,
+            ownership.valid_until,
+            ownership.lease_end,
+            ownership.epoch,
             self._fencing_token,
             self.identity,
             holder,

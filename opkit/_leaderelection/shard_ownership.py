@@ -13,6 +13,7 @@ from typing import Protocol
 
 from opkit._aliases.members import legacy_members
 from opkit._core.api.body import Body, Raw, identity, metadata
+from opkit._core.bounded_dict import BoundedDict
 from opkit._core.sharding import MAX_SHARDS, ShardLayout, shard_of, shard_of_text
 from opkit._leaderelection.elector import ElectionStatus
 from opkit._leaderelection.state import ElectionState
@@ -191,12 +192,10 @@ class ScopeOwnership:
     def __init__(self, scope: Sharder) -> None:
         self._scope = scope
         self._is_held = False
-        self._known: dict[str, bool] = {}
-        """The last result of `Sharder.owns` for each UID, to detect the objects that change owner."""
+        self._known: BoundedDict[str, bool] = BoundedDict(_REMEMBERED)
+        """The last result of `Sharder.owns` for each UID, to detect a new owner. Forgetting one costs a reconcile."""
 
     def has(self, kind: str, raw: Raw) -> bool:
-        if len(self._known) >= _REMEMBERED:
-            self._known.clear()  # forgotten objects look new, which costs one extra reconcile each
         self._known[identity(raw)] = found = self._is_held and bool(self._scope.owns(Body.of(raw)))
         return found
 
@@ -208,7 +207,8 @@ class ScopeOwnership:
 
     def follow(self, status: ElectionStatus) -> Callable[[str], OwnershipChange]:
         self._is_held = status.state in (ElectionState.LEADING, ElectionState.SUSPECT)
-        before, self._known = self._known, {}
+        before = self._known
+        self._known = BoundedDict(_REMEMBERED)
         return lambda kind: OwnershipChange(
             True, lambda raw: self.has(kind, raw) and not before.get(identity(raw), False)
         )

@@ -7,6 +7,7 @@ import re
 import threading
 from collections.abc import Iterable
 
+from opkit._core.bounded_dict import BoundedDict
 from opkit._core.safe_text import escape_line
 
 logger = logging.getLogger("opkit.cluster")
@@ -26,7 +27,7 @@ class ServerWarnings:
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._logged: dict[str, None] = {}
+        self._logged: BoundedDict[str, None] = BoundedDict(_MAX_REMEMBERED)
 
     def log(self, headers: Iterable[str]) -> None:
         """Log the new warnings among the values of a response's `Warning` headers."""
@@ -37,8 +38,6 @@ class ServerWarnings:
 
     def _is_new(self, text: str) -> bool:
         with self._lock:
-            is_new = self._logged.pop(text, True) is not None
-            self._logged[text] = None
-            if len(self._logged) > _MAX_REMEMBERED:
-                del self._logged[next(iter(self._logged))]
+            is_new = text not in self._logged
+            self._logged.renew(text, None)
             return is_new

@@ -19,6 +19,7 @@ import secrets
 import weakref
 from collections.abc import Awaitable, Callable, Collection, Mapping
 
+from opkit._core.bounded_dict import BoundedDict
 from opkit._endpoints.server.address import is_loopback
 
 # The session lifetime in seconds.
@@ -36,14 +37,12 @@ class Sessions:
             f"Max-Age={_SESSION_LIFETIME}; Path=/; HttpOnly; SameSite=Strict{'; Secure' if has_tls else ''}"
         )
         # Keyed by digest, so that lookup time reveals nothing about valid cookies.
-        self._tokens: collections.OrderedDict[bytes, tuple[str, float]] = collections.OrderedDict()
+        self._tokens: BoundedDict[bytes, tuple[str, float]] = BoundedDict(_MAX_SESSIONS)
 
     def begin(self, headers: Mapping[str, str], token: str, now: float) -> str:
         """Start a session for a token, and return the `Set-Cookie` header."""
         identity = secrets.token_urlsafe(32)
         self._tokens[_digest(identity)] = token, now + _SESSION_LIFETIME
-        if len(self._tokens) > _MAX_SESSIONS:
-            self._tokens.popitem(last=False)
         return f"{_cookie_name(headers)}={identity}; {self._attributes}"
 
     def token(self, headers: Mapping[str, str], now: float) -> str | None:
@@ -104,7 +103,7 @@ class Authenticator:
         self._names = {name.lower() for name in names}
         self._check_token = check_token if token is None else _static_token_check(token)
         self._sessions = Sessions(has_tls=has_tls)
-        self._wrong: collections.OrderedDict[str, collections.deque[float]] = collections.OrderedDict()
+        self._wrong: BoundedDict[str, collections.deque[float]] = BoundedDict(_MAX_CLIENTS)
         self._locks: weakref.WeakValueDictionary[str, asyncio.Lock] = weakref.WeakValueDictionary()
 
     def check_host(self, headers: Mapping[str, str]) -> Rejection | None:
@@ -149,10 +148,7 @@ class Authenticator:
             return refused
 
     def _remember(self, caller: str, now: float) -> None:
-        self._wrong.setdefault(caller, collections.deque(maxlen=_MAX_FAILURES)).append(now)
-        self._wrong.move_to_end(caller)
-        if len(self._wrong) > _MAX_CLIENTS:
-            self._wrong.popitem(last=False)
+        self._wrong.renew(caller, collections.deque(maxlen=_MAX_FAILURES)).append(now)
 
 
 def _static_token_check(token: str) -> TokenCheck:

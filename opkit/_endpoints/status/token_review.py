@@ -9,7 +9,6 @@ on the API server.
 from __future__ import annotations
 
 import asyncio
-import collections
 import dataclasses
 import hashlib
 from collections.abc import Awaitable, Callable
@@ -20,6 +19,7 @@ import aiohttp.web
 from opkit._aliases.loggers import renamed_logger
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource
+from opkit._core.bounded_dict import BoundedDict
 from opkit._endpoints.server.routes import RouteGroup
 from opkit._endpoints.status.authentication import INVALID_TOKEN, Rejection
 from opkit.errors import ApiError, NotFound
@@ -130,16 +130,13 @@ class ReviewCache:
     def __init__(self, review: Review) -> None:
         self._review = review
         self._slots = asyncio.Semaphore(_MAX_CONCURRENT)
-        self._known: collections.OrderedDict[bytes, _CachedReview] = collections.OrderedDict()
+        self._known: BoundedDict[bytes, _CachedReview] = BoundedDict(_MAX_CACHED)
 
     async def __call__(self, token: str, now: float) -> Rejection | None:
         """Return the reason to reject a token, or `None` if it is valid. A recent result is reused."""
         # Keep only digests, because the tokens also grant access to the cluster.
         key = hashlib.sha256(token.encode("utf-8", "replace")).digest()
-        known = self._known.setdefault(key, _CachedReview())
-        self._known.move_to_end(key)
-        if len(self._known) > _MAX_CACHED:
-            self._known.popitem(last=False)
+        known = self._known.renew(key, _CachedReview())
         async with known.lock:  # concurrent requests with the same token share one review
             if known.until is None or now >= known.until:
                 async with self._slots:

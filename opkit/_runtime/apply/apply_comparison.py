@@ -18,6 +18,7 @@ import msgspec
 
 from opkit._core.api.body import Raw
 from opkit._core.api.resource import Resource
+from opkit._core.bounded_dict import BoundedDict
 from opkit._kubemodel import decoding, field_sets, types
 from opkit._kubemodel.errors import DecodeError
 from opkit._kubemodel.field_rules import MergeRules, SchemaRules, type_rules
@@ -47,7 +48,7 @@ class KindModel:
         self.resource = resource
         self.shapes: SizedDict[Hashable, Any] = SizedDict(_SHAPES_SIZE)
         """The decisions of `ShapeComparison`, which hold only for this schema."""
-        self._normal_forms: SizedDict[bytes, None] = SizedDict(_NORMAL_FORMS)
+        self._normal_forms: BoundedDict[bytes, None] = BoundedDict(_NORMAL_FORMS)
         """The digests of the differences that normalization has explained, such as `0.5` and `500m`."""
         self._rules: MergeRules = SchemaRules(schema or {}, is_root=True)
         self._normalize: Callable[[Raw, list[str]], Raw] | None = None
@@ -103,7 +104,7 @@ class KindModel:
         if dropped or not all(difference.vanishes_in(stored) for difference in differences):
             return False
         if digest is not None:
-            self._normal_forms.put(digest, None)
+            self._normal_forms[digest] = None
         return True
 
 

@@ -15,7 +15,7 @@ from opkit._runtime.apply.recovery import Rejection, Step, next_step
 from opkit._runtime.apply.remedies import CREATE_ONCE, changed_by_admission
 from opkit._runtime.apply.repair import repair_collisions
 from opkit._runtime.apply.request import IF_ABSENT, ApplyRequest, Attempt, Planner
-from opkit._runtime.apply.state import ApplyState, remember
+from opkit._runtime.apply.state import ApplyState
 from opkit._runtime.apply.stored import read_stored
 from opkit.errors import ApiError, Conflict
 
@@ -159,7 +159,7 @@ class AttemptLoop:
         resource = self.request.resource
         key = (resource.kind, self.request.manager)
         if key not in self.state.warned_of_admission and (paths := changed_by_admission(resource, sent, response)):
-            remember(self.state.warned_of_admission, key, None)
+            self.state.warned_of_admission[key] = None
             logger.warning(
                 "%s %s: admission has changed %s. Unless it does so on updates too, the next apply reverts that or "
                 "fails. To prevent both, %s.",
@@ -172,9 +172,9 @@ class AttemptLoop:
     def _remember(self, path: str, sent: Raw, response: Raw) -> None:
         self.state.uncached.pop(path, None)
         if not self.cached and (known := self.planner.summarize(self.request.body, sent, response)):
-            remember(self.state.uncached, path, known)
+            self.state.uncached[path] = known
         if self.request.force and self.request.handled is not None:
-            remember(self.state.forced, hash((path, self.request.manager)), hash(identity(response)))
+            self.state.forced[hash((path, self.request.manager))] = hash(identity(response))
 
     def _keeps_changing(self) -> Conflict:
         body = self.request.body

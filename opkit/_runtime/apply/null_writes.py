@@ -15,7 +15,7 @@ from opkit._client.transport.retries import is_denied_by_admission, is_transient
 from opkit._core.api.body import Raw, reference
 from opkit._core.api.resource import Resource
 from opkit._runtime.apply.no_op_applies import CachedApply
-from opkit._runtime.apply.state import ApplyState, remember
+from opkit._runtime.apply.state import ApplyState
 from opkit._runtime.writer.field_managers import applied_by
 from opkit._runtime.writer.parse_errors import causes_of, is_parse_error
 from opkit._runtime.writer.unset_fields import UnsetFields, keep_emptied_structs
@@ -78,7 +78,7 @@ class NullForms:
     def note_accepted(self) -> None:
         """Record that the server has accepted the last body."""
         if self._rejection is not None:
-            remember(self.state.needs_nulls, (self.resource, reference(self.manifest)), None)
+            self.state.needs_nulls[(self.resource, reference(self.manifest))] = None
 
 
 async def _is_no_op(body: Raw, comparison: CachedApply) -> bool:

@@ -17,7 +17,7 @@ class SizedDict(dict[K, V]):
         self._free = limit
         self._sizes: collections.deque[tuple[K, int]] = collections.deque()
 
-    def put(self, key: K, value: V, size: int = 1) -> None:
+    def put(self, key: K, value: V, size: int) -> None:
         """Add an entry with a new key."""
         self._free -= size
         while self._free < 0 and self._sizes:

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import collections
 import math
 from collections.abc import Sized
 
 from opkit._core.api.body import Raw, identity, metadata
+from opkit._core.bounded_dict import BoundedDict
 from opkit._runtime.cache.progress import version_number
 
 UNKNOWN = math.inf
@@ -23,7 +23,7 @@ class Freshness:
 
     def __init__(self, cached: Sized) -> None:
         self._cached = cached
-        self._required: collections.OrderedDict[_Name, float] = collections.OrderedDict()
+        self._required: BoundedDict[_Name, float] = BoundedDict(_MAX_UNCACHED)
         """Versions by name, not by UID, because a lagging cache may lack the object or hold its predecessor."""
         self.taken_over: set[str] = set()
         """The UIDs of the objects that another replica may have handled, and that were not listed or read since."""
@@ -31,9 +31,9 @@ class Freshness:
     def require(self, name: _Name, cached: Raw | None, version: float) -> None:
         """Record that the object with this name has reached a resource version, which the cache may lack."""
         if version > (version_number(cached) or 0):
+            # The limit never shrinks, because dropping a version would let a handler get an outdated body.
+            self._required.limit = max(self._required.limit, len(self._cached) + _MAX_UNCACHED)
             self._required[name] = max(version, self._required.pop(name, 0))
-            if len(self._required) > len(self._cached) + _MAX_UNCACHED:
-                self._required.popitem(last=False)
 
     def is_outdated(self, cached: Raw) -> bool:
         """Return whether a cached body may be older than a state that this operator has acted on."""

@@ -19,7 +19,6 @@ from opkit._core.api.protocol import ClusterApi, is_optional_request
 from opkit._kubemodel.field_sets import FieldPath, path_of
 from opkit._runtime.apply.field_record import with_record
 from opkit._runtime.apply.request import IF_ABSENT, ApplyRequest, Attempt, Planner, Uncached
-from opkit._runtime.apply.state import remember
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.children.collector_wait import CollectorWait
 from opkit._runtime.children.decisions import WriteAction, decide_write, is_origin_evidence
@@ -128,7 +127,7 @@ class ChildPlanner(Planner):
         count = self.state.postponed.pop(key, 0)
         own_writes = self.handled.own_writes if self.handled is not None else ()
         if has_changed(received, own_writes, live, postponements=count):
-            remember(self.state.postponed, key, count + 1)
+            self.state.postponed[key] = count + 1
             raise Conflict(f"{describe(received)} has changed during the run, and may still keep {describe(child)}")
 
     async def _read_owner(self, owner: Raw) -> Raw:

@@ -17,7 +17,6 @@ from opkit._core.api.children import DATA_KINDS, obsolete_label_value
 from opkit._core.api.marks import GROUP_LABEL
 from opkit._core.api.resource import Resource
 from opkit._core.api.watch import cached_metadata
-from opkit._runtime.apply.state import remember
 from opkit._runtime.children.cross_namespace import CrossNamespaceChildren
 from opkit._runtime.children.decisions import (
     PruneAction,
@@ -174,7 +173,7 @@ class Pruner:
         count = self.executor.state.postponed.get(key, 0)
         if not has_changed(parent.raw, parent.own_writes, live, postponements=count):
             return
-        remember(self.executor.state.postponed, key, count + 1)
+        self.executor.state.postponed[key] = count + 1
         logger.info("Not pruning the children of %s yet, because it has changed during the run.", reference(live))
         parent.requeue(min(_FIRST_DELAY * 2 ** min(count, 20), _LONGEST_DELAY))
         raise _OwnerChanged
@@ -192,7 +191,7 @@ class Pruner:
                 resource, live, {"labels": {GROUP_LABEL: obsolete_label_value(self.label)}}
             )
         children = state.relabeled.get(identity(owner), {})
-        remember(state.relabeled, identity(owner), children)
+        state.relabeled[identity(owner)] = children
         entry = Relabeled(resource, cached_metadata(live), state.now() + _CLAIM_PERIOD, generation)
         if (remaining := children.setdefault(identity(live), entry).due - state.now()) > 0:
             self.parent.requeue(remaining)

@@ -18,6 +18,7 @@ from opkit._core.api.marks import (
     PROVENANCE_ANNOTATION,
 )
 from opkit._core.api.owner_references import AlreadyTaken, already_owned, controller_of, qualified_kind
+from opkit._core.bounded_dict import BoundedDict
 from opkit._core.config.defaults import NEWEST, DefaultsInEffect
 from opkit._core.safe_text import escape_line
 from opkit._runtime.children.decisions import PruneAction, WriteAction, decide_write
@@ -117,7 +118,7 @@ class Reports:
     def __init__(self) -> None:
         self.post_event: Callable[[Raw, str], None] = lambda owner, message: None
         """A function that posts the Event for an adoption."""
-        self._warned: set[int] = set()
+        self._warned: BoundedDict[int, None] = BoundedDict(_MAX_WARNED)
 
     @contextlib.contextmanager
     def adoption(self, child: Raw, ownership: Ownership, *, is_adoption: bool) -> Iterator[None]:
@@ -173,7 +174,5 @@ class Reports:
     def _warn(self, live: Raw, text: str, advice: str = "") -> None:
         if (key := hash((identity(live), text))) in self._warned:
             return
-        if len(self._warned) >= _MAX_WARNED:
-            self._warned.clear()
-        self._warned.add(key)
+        self._warned[key] = None
         logger.warning("%s %s", describe(live), f"{text} {advice}".rstrip())

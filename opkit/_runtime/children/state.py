@@ -10,7 +10,7 @@ from typing import NamedTuple
 from opkit._core.api.body import Raw, identity
 from opkit._core.api.resource import Resource
 from opkit._core.config.defaults import DefaultsInEffect
-from opkit._runtime.apply.state import ApplyState, remember
+from opkit._runtime.apply.state import ApplyState, bounded
 from opkit._runtime.children.lifetimes import Lifetime
 from opkit._runtime.children.marks import Marks
 from opkit._runtime.children.ownership import Author
@@ -46,19 +46,19 @@ class ChildrenState:
     reports: Reports = dataclasses.field(default_factory=Reports)
     resources: dict[tuple[str, str], Resource] = dataclasses.field(default_factory=dict)
     """By API version and kind: the resource that `sync` has last discovered."""
-    synced: dict[int, None] = dataclasses.field(default_factory=dict)
+    synced: dict[int, None] = dataclasses.field(default_factory=bounded)
     """The hashed UIDs of the children that this process has listed, and that another operator may list too."""
-    relabeled: dict[str, dict[str, Relabeled]] = dataclasses.field(default_factory=dict)
+    relabeled: dict[str, dict[str, Relabeled]] = dataclasses.field(default_factory=bounded)
     """By the UIDs of owner and child: the children that are deleted unless another operator claims them."""
-    postponed: dict[tuple[str, str], int] = dataclasses.field(default_factory=dict)
+    postponed: dict[tuple[str, str], int] = dataclasses.field(default_factory=bounded)
     """By owner UID, and group or child UID: the number of consecutive runs during which the owner has changed."""
-    lifetimes: dict[str, Lifetime] = dataclasses.field(default_factory=dict)
+    lifetimes: dict[str, Lifetime] = dataclasses.field(default_factory=bounded)
     """By owner UID: what is known about its cross-namespace children."""
 
     def lifetime_of(self, owner: Raw) -> Lifetime:
         """Return the record of an owner's cross-namespace children, and create it if needed."""
         if identity(owner) not in self.lifetimes:
-            remember(self.lifetimes, identity(owner), Lifetime())
+            self.lifetimes[identity(owner)] = Lifetime()
         return self.lifetimes[identity(owner)]
 
     def author_for(self, child: Raw, marks: Marks) -> Author:
@@ -73,7 +73,7 @@ class ChildrenState:
 
     def note_synced(self, owner: Raw, child: Raw) -> None:
         """Record that a handler in this process has listed a child."""
-        remember(self.synced, hash(identity(child)), None)
+        self.synced[hash(identity(child))] = None
         if self.relabeled:
             self.pop_relabeled(owner, child)
 

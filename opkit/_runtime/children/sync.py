@@ -296,13 +296,13 @@ class ChildSync:
         marks = child.ownership.marks_of(live, self._state.author.operator)
         if decide_write(marks, child.ownership.options) is WriteAction.REJECT:
             self._executor.planner(child.ownership).report(WriteAction.REJECT, live, marks)
+        if marks.group in (None, child.ownership.options.group):
+            return
         # Each controller would overwrite the label, and so trigger the other, forever.
-        if marks.group not in (None, child.ownership.options.group) and (
-            other_controllers := self._parent.other_controllers(marks)
-        ):
+        if other_controllers := self._parent.other_controllers(marks):
             raise ValueError(
-                f"cluster.sync(): {_describe(child)} is also synced by the controller {min(other_controllers)}; list it in only "
-                f"one. To move it, remove its label {GROUP_LABEL} while the operator is stopped"
+                f"cluster.sync(): {_describe(child)} is also synced by the controller {min(other_controllers)}; "
+                f"list it in only one. To move it, remove its label {GROUP_LABEL} while the operator is stopped"
             )
 
     def _reserve(self, group: str, children: Iterable[_Child | Unchanged]) -> None:

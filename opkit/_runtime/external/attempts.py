@@ -6,6 +6,7 @@ import dataclasses
 from typing import Any
 
 from opkit._core.api.external_records import ExternalRecord
+from opkit._core.bounded_dict import BoundedDict
 
 _Field = tuple[str, str]
 """The UID of an object, and the name of a status field."""
@@ -30,12 +31,10 @@ class Attempts:
     """Store the attempts by their field and annotation. The annotation alone could be copied to another object."""
 
     def __init__(self) -> None:
-        self._attempts: dict[tuple[_Field, ExternalRecord | None], Attempt] = {}
+        self._attempts: BoundedDict[tuple[_Field, ExternalRecord | None], Attempt] = BoundedDict(_MAX_REMEMBERED)
 
     def of(self, field: _Field, record: ExternalRecord | None) -> Attempt:
         """Return an attempt, which is added if it is unknown."""
-        if (field, record) not in self._attempts and len(self._attempts) >= _MAX_REMEMBERED:
-            del self._attempts[next(iter(self._attempts))]
         return self._attempts.setdefault((field, record), Attempt())
 
     def forget(self, field: _Field, record: ExternalRecord | None) -> None:

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple, TypeVar
 
 from opkit._core.api.body import Raw
+from opkit._core.bounded_dict import BoundedDict
 from opkit._core.reconcile.report import Report, run_id
 from opkit._core.reconcile.triggers import Trigger
 from opkit._registry.predicates.defaults import ignored_parts
@@ -71,8 +72,8 @@ class DecisionLog(Observer):
     def __init__(self, now: Callable[[], float]) -> None:
         self._now = now
         self._decisions: dict[str, list[Decision]] = {}
-        self._gone: dict[str, list[Decision]] = {}
-        self._names_of_gone: dict[str, str] = {}
+        self._gone: BoundedDict[str, list[Decision]] = BoundedDict(_GONE)
+        self._names_of_gone: BoundedDict[str, str] = BoundedDict(_GONE)
 
     def on_event(self, uid: str, type: str, controller: str, accepted: bool, by: str) -> None:
         decisions = self._decisions.get(uid)
@@ -209,10 +210,8 @@ class DecisionLog(Observer):
         if decisions is None:
             return
         self._gone[uid] = decisions
+        self._names_of_gone.pop(name, None)
         self._names_of_gone[name] = uid
-        if len(self._gone) > _GONE:
-            del self._gone[next(iter(self._gone))]
-            self._names_of_gone = {name: uid for name, uid in self._names_of_gone.items() if uid in self._gone}
 
     def explain_gone(self, name: str) -> list[dict[str, Any]]:
         """
@@ -223,7 +222,7 @@ class DecisionLog(Observer):
 
     def gone(self) -> list[str]:
         """Return the names of the deleted objects whose history is still kept for `opkit explain`."""
-        return list(self._names_of_gone)
+        return [name for name, uid in self._names_of_gone.items() if self.knows(uid)]
 
     def explain(self, uid: str) -> list[dict[str, Any]]:
         """

@@ -23,12 +23,13 @@ import os
 import platform
 import random
 import re
-from collections.abc import Callable, Hashable, Mapping
-from typing import Any, Generic, TypeVar
+from collections.abc import Callable, Mapping
+from typing import Any
 
 from opkit._core.api.body import Raw, identity, metadata
 from opkit._core.api.names import DOMAIN
 from opkit._core.api.resource import Resource, checked_name
+from opkit._core.bounded_dict import BoundedDict
 from opkit._core.config.operator_name import reporting_component
 from opkit._core.timing.backoff import TokenBucket
 from opkit._core.timing.clock import Clock
@@ -162,9 +163,6 @@ _REMEMBERED = 4096
 
 _COMBINED = "(combined from similar events): "
 
-K = TypeVar("K", bound=Hashable)
-V = TypeVar("V")
-
 
 @dataclasses.dataclass(eq=False, slots=True)
 class Series:
@@ -199,9 +197,9 @@ class SeriesIndex:
         self._source = source
         # Unwritten series are never evicted. The other tables are bounded.
         self._unwritten: dict[tuple[str, ...], Series] = {}
-        self._written: _Recent[tuple[str, ...], Series] = _Recent()
-        self._messages: _Recent[tuple[str, str, str], dict[str, float]] = _Recent()
-        self._buckets: _Recent[tuple[str, str], TokenBucket] = _Recent()
+        self._written: BoundedDict[tuple[str, ...], Series] = BoundedDict(_REMEMBERED)
+        self._messages: BoundedDict[tuple[str, str, str], dict[str, float]] = BoundedDict(_REMEMBERED)
+        self._buckets: BoundedDict[tuple[str, str], TokenBucket] = BoundedDict(_REMEMBERED)
 
     def enter(self, event: EventOccurrence, now: float, wall: datetime.datetime) -> Series | None:
         """
@@ -229,7 +227,7 @@ class SeriesIndex:
         Record that an Event's count is up to date on the API server, so that its `Series` may be evicted from memory.
         """
         if self._unwritten.pop(series.key, None) is not None:
-            self._written.note(series.key, series)
+            self._written[series.key] = series
 
     def forget(self, series: Series) -> None:
         """Forget an Event's repeats, so that its next occurrence is posted as a new Event."""
@@ -242,8 +240,7 @@ class SeriesIndex:
         lately.
         """
         group = (event.uid, event.type, event.reason)
-        fields = self._messages.pop(group, None) or {}
-        self._messages.note(group, fields)
+        fields = self._messages.renew(group, {})
         if event.message not in fields:
             for message in [message for message, at in fields.items() if now - at >= _WITHIN]:
                 del fields[message]
@@ -255,18 +252,8 @@ class SeriesIndex:
     def _take_token(self, event: EventOccurrence, now: float) -> bool:
         """Take a rate limit token for the event's object and type, and return whether one was available."""
         key = (event.uid, event.type)
-        bucket = self._buckets.pop(key, None) or TokenBucket(_BURST, _REFILL)
-        self._buckets.note(key, bucket)
+        bucket = self._buckets.renew(key, TokenBucket(_BURST, _REFILL))
         return bucket.try_take(now)
-
-
-class _Recent(collections.OrderedDict[K, V], Generic[K, V]):
-    """Store a bounded number of items, evicting the oldest."""
-
-    def note(self, key: K, value: V) -> None:
-        self[key] = value
-        if len(self) > _REMEMBERED:
-            self.popitem(last=False)
 
 
 # The maximum number of queued series, which bounds memory during an outage.

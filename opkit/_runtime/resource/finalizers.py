@@ -21,6 +21,7 @@ from collections.abc import Callable, Collection, Sequence
 
 from opkit._core.api.body import Raw, finalizers, identity, is_deleting
 from opkit._core.api.resource import TrackedResource
+from opkit._core.bounded_dict import BoundedDict
 from opkit._core.config.settings import Settings
 from opkit._registry.plan.parts import Finalizer
 from opkit._runtime.writer import finalizer_list
@@ -42,7 +43,7 @@ class FinalizerResults:
 
     def __init__(self) -> None:
         self.succeeded: set[tuple[str, str]] = set()
-        self._removed: dict[tuple[str, str], None] = {}
+        self._removed: BoundedDict[tuple[str, str], None] = BoundedDict(_REMEMBERED)
 
     def remove(self, raw: Raw, name: str) -> None:
         """
@@ -53,8 +54,6 @@ class FinalizerResults:
         self.succeeded.discard(done)
         if is_deleting(raw):
             self._removed[done] = None
-            while len(self._removed) > _REMEMBERED:
-                del self._removed[next(iter(self._removed))]
 
     def is_done(self, raw: Raw, name: str) -> bool:
         done = (identity(raw), name)

@@ -6,10 +6,9 @@ See rules 4.11 and 4.12 in the specification.
 
 from __future__ import annotations
 
-import collections
-
 from opkit._core.api.body import Raw
 from opkit._core.api.resource import TrackedResource
+from opkit._core.bounded_dict import BoundedDict
 from opkit._runtime.cache.store import Change, ChangeType, WrittenBy
 
 # The number of low-priority runs to remember. The watch events of a run's writes arrive within moments.
@@ -68,15 +67,13 @@ class LowPriorityRuns:
     """Remember an operator's latest low-priority runs, so that the runs that their writes trigger are low too."""
 
     def __init__(self) -> None:
-        self._runs: collections.OrderedDict[WrittenBy, None] = collections.OrderedDict()
+        self._runs: BoundedDict[WrittenBy, None] = BoundedDict(_RECENT_RUNS)
 
     def note_start(self, written_by: WrittenBy, *, is_low: bool) -> None:
         """Record the priority of the run that starts for this controller and object."""
         self._runs.pop(written_by, None)
         if is_low:
             self._runs[written_by] = None
-            if len(self._runs) > _RECENT_RUNS:
-                self._runs.popitem(last=False)
 
     def forget(self, written_by: WrittenBy) -> None:
         """Give high priority to whatever the later writes of this controller and object trigger."""

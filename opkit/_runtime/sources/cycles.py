@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
 from opkit._core.api.body import finalizers
+from opkit._core.bounded_dict import BoundedDict
 from opkit._runtime.sources.usage_graph import Node, find_path, in_use_finalizers, waiting_lineage
 
 # The number of results and of changed referrers that are kept. Beyond that, a search starts from the beginning.
@@ -36,7 +37,7 @@ class Cycles:
     def __init__(self, users_of: Callable[[Node], Iterable[Node]], find: Callable[[str], Node | None]) -> None:
         self._users_of = users_of
         self._find = find
-        self._results: dict[str, _Result] = {}
+        self._results: BoundedDict[str, _Result] = BoundedDict(_REMEMBERED)
         self._changed = collections.deque[str](maxlen=_REMEMBERED)
         self._changes = 0
 
@@ -55,8 +56,6 @@ class Cycles:
         if result is None or not self._is_current(result, target):
             result = self._search(target)
         self._results[target.uid] = result._replace(changes=self._changes)
-        if len(self._results) > _REMEMBERED:
-            del self._results[next(iter(self._results))]
         if not (path := result.path):
             return None
         references = " -> ".join(map(str, path))

@@ -15,6 +15,7 @@ from opkit._core.api.owner_references import deleting_owner, is_deleted_by_final
 from opkit._core.api.protocol import ClusterApi, is_optional_request
 from opkit._core.api.resource import TrackedResource
 from opkit._core.api.watch import WatchOptions
+from opkit._core.bounded_dict import BoundedDict
 from opkit._runtime.cache.store import Store, first_body
 from opkit._runtime.children.cross_namespace import has_orphaned_anchor
 from opkit._runtime.sources.cycles import Cycles
@@ -47,7 +48,7 @@ class ObjectUsage:
         self._operator = operator
         self._cluster = cluster
         self._writer = writer
-        self._holders: dict[str, Node] = {}
+        self._holders: BoundedDict[str, Node] = BoundedDict(_REMEMBERED)
         """By the UID of an object with several uncached referrers: one of them, which is cheaper to get than a list."""
 
     async def find_use(self, target: Node) -> Use | None:
@@ -73,8 +74,6 @@ class ObjectUsage:
         if len(known) > 1:
             # The middle one outlasts half of a mass deletion, in either direction.
             self._holders[target.uid] = known[len(known) // 2]
-        if len(self._holders) > _REMEMBERED:
-            del self._holders[next(iter(self._holders))]
 
     async def _is_unchanged(self, user: Node) -> bool:
         """Return whether a listed referrer is unchanged on the API server."""

@@ -11,6 +11,7 @@ import math
 from collections.abc import Iterable
 
 from opkit._core.api.body import Raw, identity, metadata
+from opkit._core.bounded_dict import BoundedDict
 from opkit._runtime.cache.progress import Scope, WatchProgress, version_number
 from opkit._runtime.cache.store import Store
 from opkit._runtime.sources.label_index import add_member, remove_member
@@ -30,7 +31,7 @@ class Overlay:
         self._index: dict[Key, dict[Name, Raw]] = {}
         self._namespaces: dict[str, dict[str | None, None]] = {}
         """The namespaces of the stored responses, by name."""
-        self._deleted: collections.OrderedDict[str, float] = collections.OrderedDict()
+        self._deleted: BoundedDict[str, float] = BoundedDict(_MAX_TOMBSTONES)
         """By UID: the resource version up to which reads omit an object."""
 
     def is_ahead(self, raw: Raw) -> bool:
@@ -68,8 +69,6 @@ class Overlay:
         `up_to` is the version of a list that lacks the object. It may only have left a selector, and can return later.
         """
         self._deleted[uid] = max(self._deleted.get(uid, 0), math.inf if up_to is None else up_to)
-        if len(self._deleted) > _MAX_TOMBSTONES:
-            self._deleted.popitem(last=False)
 
     def uids(self, namespace: str | None, name: str | None) -> set[str]:
         """

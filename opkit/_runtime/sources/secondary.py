@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from opkit._core.api.body import Raw, identity, metadata, reference
 from opkit._core.api.children import is_kept, labeled_owner_of
 from opkit._core.api.resource import Resource, TrackedResource
+from opkit._core.bounded_dict import BoundedDict
 from opkit._core.safe_text import safe_repr
 from opkit._runtime.cache.predicates import PredicateChain
 from opkit._runtime.cache.store import EVENT_TYPES, Change, ChangeType, Store, WrittenBy
@@ -154,7 +155,7 @@ class Dependents:
         self._keys: dict[str, tuple[Key, ...]] = {}
         self._uids: dict[Key, set[str] | tuple[str]] = {}
         """Most primary objects have one object of a kind, and a tuple is a quarter the size of a set."""
-        self._tracked: dict[Name, tuple[Key, ...]] = {}
+        self._tracked: BoundedDict[Name, tuple[Key, ...]] = BoundedDict(_MAX_TRACKED)
         """
         The secondary objects that handlers have read or written but the watch has not delivered, each with its primary
         objects.
@@ -229,8 +230,6 @@ class Dependents:
             self._trigger(keys, (namespace, name), None)
         elif keys:
             self._tracked[namespace, name] = keys
-            if len(self._tracked) > _MAX_TRACKED:
-                del self._tracked[next(iter(self._tracked))]
 
     def _has_same_primaries(self, raw: Raw, cached: Raw) -> bool:
         """Return whether two bodies are known to have the same primary objects, without finding those."""

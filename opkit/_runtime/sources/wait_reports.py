@@ -8,6 +8,7 @@ import math
 from collections.abc import Callable, Sequence
 
 from opkit._core.api.body import finalizers, is_deleting, metadata
+from opkit._core.bounded_dict import BoundedDict
 from opkit._core.config.defaults import DefaultsInEffect
 from opkit._runtime.recorder.recorder import EventRecorder, event
 from opkit._runtime.resource.foreign_finalizers import edit_command
@@ -56,7 +57,7 @@ class WaitReports:
         self._events = events
         self._now = now
         self._defaults = defaults
-        self._waits: dict[str, _Wait] = {}
+        self._waits: BoundedDict[str, _Wait] = BoundedDict(_REMEMBERED)
 
     def report(self, node: Node, reason: str, held_by: Sequence[str] = ()) -> None:
         """Report why an object waits. `held_by` has the in-use finalizers that hold it for this reason."""
@@ -124,8 +125,6 @@ class WaitReports:
         return wait is None or not wait.is_collector_ignored
 
     def _wait_of(self, node: Node) -> _Wait:
-        if len(self._waits) > _REMEMBERED:
-            del self._waits[next(iter(self._waits))]
         return self._waits.setdefault(node.uid, _Wait(self._now()))
 
     def _warn(self, node: Node, reason: str, message: str) -> None:

@@ -182,7 +182,7 @@ def test_other_pod_waits_for_the_whole_duration():
     assert replica_group.wait_for(lambda: replica_group.leader) >= TIMES.duration
 
 
-def test_each_transition_increments_the_count_and_the_term(replica_group):
+def test_each_transition_increments_the_count_and_the_fencing_token(replica_group):
     fencing_tokens = [replica_group.leader.status().fencing_token]
     transitions = replica_group.lease["spec"]["leaseTransitions"]
     replica_group.join(replica_group.make)

@@ -95,7 +95,7 @@ def test_only_the_leader_reconciles_but_all_replicas_cache(led):
     assert all(replica.operator.knows("webapps", "shop", "default") for replica in replica_group)
 
 
-def test_lease_records_a_unique_identity_and_an_increasing_term(led):
+def test_lease_records_a_unique_identity_and_an_increasing_fencing_token(led):
     replica_group = led()
     fencing_tokens, names = [], []
     for number in range(3):

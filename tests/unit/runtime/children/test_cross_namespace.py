@@ -124,10 +124,10 @@ def test_only_an_owner_with_the_same_name_adopts_an_orphan(event_injector, regis
     op.settle()
     op.delete(app, propagation="orphan")
     op.settle()
-    rival = op.add("apps", "a", namespace="two", spec={"targets": ["one"]})
+    other_app = op.add("apps", "a", namespace="two", spec={"targets": ["one"]})
     op.drain()
     assert isinstance(op.calls()[-1].error, opkit.AlreadyOwned)
-    op.delete(rival)
+    op.delete(other_app)
     app = op.add("apps", "a", spec={"targets": ["one"]})
     op.settle()
     assert op.get("secrets", "copy", "one").labels["opkit/owner"] == op.get(app).uid

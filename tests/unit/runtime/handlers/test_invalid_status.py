@@ -235,7 +235,7 @@ def test_warning_names_the_paths_once_and_no_values(run, caplog):
 
 
 def test_memory_of_warnings_is_bounded(run, monkeypatch):
-    monkeypatch.setattr(stored_status, "_MAX_WARNED", 2)
+    monkeypatch.setattr(stored_status._warned, "limit", 2)
 
     async def reconcile(status: Status): ...
 

@@ -36,7 +36,7 @@ class FeatureWorld(World):
         *map(namespaced_crd, ["Widget", "Gadget"]),
         *(manifest("Namespace", None, name) for name in ("home", "vault", "east", "west")),
     )
-    rivals = (None,)
+    second_operators = (None,)
     roles = types.MappingProxyType(
         {**World.roles, "gadgets": "gadget", "secrets": "secret", "controllerrevisions": "anchor"}
     )

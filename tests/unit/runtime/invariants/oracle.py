@@ -323,7 +323,7 @@ class Oracle:
         owner = self.objects.get(run.name, {}) if run.owner_read is None else run.owner_read
         is_orphaned = run.uid not in owners(old) or (uid in self._kept and is_going(owner))
         self.check(not is_orphaned, "2 (orphan)", f"{what}, which was orphaned")
-        self.check(self._creators[uid] == operator or self._is_undefended(run, name), "2 (rival)", what)
+        self.check(self._creators[uid] == operator or self._is_undefended(run, name), "2 (second operator)", what)
         self.check(name not in run.listed, "2 (listed)", f"{what}, which it lists")
         seen, current = inputs(run.body, operator), inputs(owner, operator) if owner else {}
         changed = {key for key in seen if seen[key] != current.get(key)}
@@ -336,7 +336,7 @@ class Oracle:
         """Return whether a child's operator, which nothing tells apart from the other, has stopped asking for it."""
         theirs = [one for pod in self.world.pods if pod is not run.pod for one in self._runs[pod, run.name][-1:]]
         is_dropped = any(one.listed and name not in one.listed for one in theirs)
-        return self.world.rival == "anonymous" and (is_dropped or is_going(self.objects.get(run.name)))
+        return self.world.second_operator == "anonymous" and (is_dropped or is_going(self.objects.get(run.name)))
 
     # The final state
 
@@ -362,9 +362,9 @@ class Oracle:
         # Without a name or an installation, some children are pruned only by the process that synced them (rule 13.21).
         runs = self._runs[run.pod, run.name]
         inherited = own - {name for one in runs if one.has_succeeded and one.uid == run.uid for name in one.listed}
-        if self.world.rival == "anonymous":
+        if self.world.second_operator == "anonymous":
             own -= inherited
-        elif self.world.rival is None:
+        elif self.world.second_operator is None:
             own -= {name for name in inherited if name.endswith("-data")}
         self.check(own <= set(run.listed), "2 (obsolete)", f"{sorted(own - set(run.listed))} are never pruned")
         for name in run.listed:

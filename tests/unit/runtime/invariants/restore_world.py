@@ -16,7 +16,7 @@ class RestoreWorld(World):
     registry_of = staticmethod(registry_of)
     manifests = (namespaced_crd("Widget"), *(manifest("Namespace", None, name) for name in ("home", "away", "east")))
     election_probability = 0
-    rivals = (None,)
+    second_operators = (None,)
     roles = types.MappingProxyType({**World.roles, "controllerrevisions": "anchor"})
 
     def __init__(self, seed, defaults):

@@ -27,7 +27,7 @@ class Scenario:
     def play(self):
         episodes = [self.race_prune, self.race_orphan, self.race_orphan, self.recreate, self.meet_foreign, self.restart]
         # Operators that nothing tells apart are safe from each other only while both are responsive.
-        if self.world.rival != "anonymous":
+        if self.world.second_operator != "anonymous":
             episodes += [self.lose_patch, self.outlast_run, self.take_over, self.outdate_cache, self.race_anything]
         # Any later run would prune too, so only the last episode shows whether a postponed deletion is retried.
         for episode in [*self.random.sample(episodes, min(len(episodes), 8)), self.race_prune]:
@@ -173,7 +173,7 @@ class Scenario:
 
     def spec(self, **given):
         self.revision += 1
-        adopt = self.pick([None, None, None, True, self.world.rival == "anonymous"])
+        adopt = self.pick([None, None, None, True, self.world.second_operator == "anonymous"])
         return {
             "revision": self.revision,
             "parts": self.random.sample(PARTS, self.random.randint(1, 3)),
@@ -227,7 +227,7 @@ class Scenario:
         return (self.oracle.leaders() or self.world.pods)[self.pick([0, 0, 0, -1])]
 
     def stall(self):
-        if self.world.rival != "anonymous":
+        if self.world.second_operator != "anonymous":
             pod = self.leader()
             for watch in self.random.sample(["widgets", "children", "app"], 2):
                 pod.suffer(f"stall: {watch}", self.random.uniform(1, 8))

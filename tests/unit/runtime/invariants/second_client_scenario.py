@@ -26,7 +26,7 @@ class SecondClientWorld(World):
     oracle_type = SecondClientOracle
     registry_of = staticmethod(registry_of)
     election_probability = 0
-    rivals = (None,)
+    second_operators = (None,)
 
     def __init__(self, seed, defaults):
         self.style = ("dict", "model", "edit_status")[seed % 3]

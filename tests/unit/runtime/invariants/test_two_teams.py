@@ -1,4 +1,4 @@
-"""Check invariant 8 of docs/maintainers/specification.md: a team's objects end the same with and without a careless neighbor."""
+"""Check invariant 8 of the specification: a team's objects end the same with and without a careless neighbor."""
 
 import asyncio
 import contextlib

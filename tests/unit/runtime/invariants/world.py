@@ -149,7 +149,7 @@ class World:
     registry_of = staticmethod(registry_of)
     manifests = (CRD,)
     election_probability = 0.5
-    rivals = (None, "named", None, "installed", None, "anonymous")
+    second_operators = (None, "named", None, "installed", None, "anonymous")
     roles = types.MappingProxyType({"widgets": "owner", "leases": "lease", "events": "event"})
     """The word for each resource in the names of faults and points. Any other is a child."""
 
@@ -157,9 +157,9 @@ class World:
         self.defaults = defaults
         self.random = random.Random(seed)
         self.now = 0.0
-        self.rival = self.rivals[seed % len(self.rivals)]
+        self.second_operator = self.second_operators[seed % len(self.second_operators)]
         """How the second operator differs from the first, if there is one."""
-        self.has_election = self.rival != "anonymous" and self.random.random() < self.election_probability
+        self.has_election = self.second_operator != "anonymous" and self.random.random() < self.election_probability
         self.has_audit = self.random.random() < 0.5
         data = self.random.choice(["persistentvolumeclaims", "persistentvolumes"])
         self.plurals = collections.defaultdict(lambda: "configmaps", plain="configmaps", once="secrets", data=data)
@@ -177,14 +177,14 @@ class World:
         self.store._storage._subscribers.insert(0, self.oracle.on_commit)
         self.loops, self._reached = [], set()
         self.reach = self._reached.add
-        operators = ["first"] * (1 + self.has_election) + ["second"] * bool(self.rival)
+        operators = ["first"] * (1 + self.has_election) + ["second"] * bool(self.second_operator)
         self.pods = [Pod(self, operator) for operator in operators]
 
     def name_of(self, operator):
-        return operator if self.rival == "named" else None
+        return operator if self.second_operator == "named" else None
 
     def installation_of(self, operator):
-        return operator if self.rival == "installed" else None
+        return operator if self.second_operator == "installed" else None
 
     def endpoint(self, plural):
         return self.store.endpoint(*WIDGETS) if plural == "widgets" else self.store.endpoint("", "v1", plural)
