@@ -3,7 +3,8 @@
 import re
 from typing import NamedTuple
 
-BLOCK = re.compile(r"^```(\w+)\n(.*?)^```$", re.DOTALL | re.MULTILINE)
+# A block in a numbered step is indented.
+BLOCK = re.compile(r"^( *)```(\w+)\n(.*?)^\1```$", re.DOTALL | re.MULTILINE)
 FILE_NAME = re.compile(r"# ([\w./-]+\.(?:py|yaml|toml|ini))\n")
 # What differs between two runs of a command.
 VARIABLE = {
@@ -25,9 +26,28 @@ class Command(NamedTuple):
     output: str
 
 
+class Block(NamedTuple):
+    language: str
+    text: str
+    line: int
+
+
+def code_blocks(markdown):
+    """Yield the fenced code blocks of a page, without the indentation of their fences."""
+    for match in BLOCK.finditer(markdown):
+        indent, language, text = match.groups()
+        line = markdown.count("\n", 0, match.start(3)) + 1
+        yield Block(language, re.sub(f"^{indent}", "", text, flags=re.MULTILINE), line)
+
+
+def sources(markdown, language):
+    """Return the text of each code block in a language."""
+    return [block.text for block in code_blocks(markdown) if block.language == language]
+
+
 def steps(page):
     """Yield the files and the commands of a page, in order."""
-    for language, text in BLOCK.findall(page.read_text()):
+    for language, text, _ in code_blocks(page.read_text()):
         if language == "console":
             for line, output in re.findall(r"^\$ ((?:.*\\\n)*.*)\n((?:(?!\$ ).*\n)*)", text, re.MULTILINE):
                 yield Command(line, output)

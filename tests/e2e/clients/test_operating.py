@@ -14,11 +14,12 @@ from opkit.testing._ports import free_port
 from tests.e2e.requirements import missing
 from tests.support import ROOT
 from tests.support.client import eventually
+from tests.support.transcripts import sources
 
 from . import programs
 
 GUIDE = (ROOT / "docs/operations/troubleshooting.md").read_text().replace("\\\n", "")
-BLOCKS = re.findall(r"^```sh\n(.*?)^```$", GUIDE, re.DOTALL | re.MULTILINE)
+BLOCKS = sources(GUIDE, "sh")
 START = shlex.split(BLOCKS[0])
 # Commands that refer to a Deployment need an operator that runs in a cluster.
 COMMANDS = [line for block in BLOCKS[1:] for line in block.splitlines() if "deploy/" not in line]

@@ -1,7 +1,6 @@
 """Run the commands in the deployment guides against a real server."""
 
 import os
-import re
 import shutil
 import subprocess
 import sys
@@ -15,6 +14,7 @@ from packaging.specifiers import SpecifierSet
 from tests.e2e.requirements import helm, kube_version
 from tests.support import ROOT
 from tests.support.client import Api
+from tests.support.transcripts import sources
 
 pytestmark = [pytest.mark.full, pytest.mark.smoke]
 
@@ -82,8 +82,7 @@ def environment(own_server, tmp_path):
 def test_deployment_guide_runs_from_top_to_bottom(own_server, environment, tmp_path, guide):
     """Each command is echoed before it runs, so the last one in the output is the one that failed."""
     shutil.copytree(ROOT / "samples", tmp_path / "clone/samples", ignore=shutil.ignore_patterns("__pycache__"))
-    blocks = re.findall(r"^```sh\n(.*?)^```$", (ROOT / "docs/operations" / guide).read_text(), re.DOTALL | re.MULTILINE)
-    script = "".join(blocks)
+    script = "".join(sources((ROOT / "docs/operations" / guide).read_text(), "sh"))
     if guide == "deploying.md" and kube_version() in SpecifierSet("<1.25"):  # as its text says
         script = script.replace("kubectl apply", "kubectl apply --validate=false", 1)
     api = Api(own_server.url, own_server.token, own_server.certificate)

@@ -15,6 +15,7 @@ import yaml
 import opkit
 from tests.e2e import requirements
 from tests.support.client import eventually
+from tests.support.transcripts import sources
 
 from .conftest import CRDS, GROUP, Things, definition
 
@@ -112,7 +113,8 @@ def argo_cd_health(body):
         from lupa.lua51 import LuaRuntime
     except ImportError:
         requirements.missing("lupa is not installed: run `pip install -e '.[e2e]'`")
-    (script,) = yaml.safe_load(re.search(r"```yaml\n(data:.*?)```", PAGE.read_text(), re.DOTALL)[1])["data"].values()
+    (config,) = [text for text in sources(PAGE.read_text(), "yaml") if text.startswith("data:")]
+    (script,) = yaml.safe_load(config)["data"].values()
     lua = LuaRuntime()
     lua.globals().obj = lua.table_from(body, recursive=True)
     lua.execute('debug.setmetatable("", nil); string, math, io, os, coroutine, debug, python = nil')

@@ -13,10 +13,11 @@ from tests.integration.cli.test_processes import manifests, running
 from tests.integration.cli.test_webhook_server import FILES, PATH, WEBHOOKS
 from tests.support import ROOT
 from tests.support.client import eventually
+from tests.support.transcripts import sources
 from tests.support.webhook_process import WebhookProcess
 
 GUIDE = (ROOT / "docs/operations/monitoring.md").read_text()
-(RECIPE,) = [one for one in re.findall(r"^```python\n(.*?)^```$", GUIDE, re.S | re.M) if "set_tracer_provider" in one]
+(RECIPE,) = [one for one in sources(GUIDE, "python") if "set_tracer_provider" in one]
 
 HANDLERS = """
 import logging, sys

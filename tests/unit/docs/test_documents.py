@@ -12,7 +12,7 @@ import opkit
 from opkit._registry.loader import kopf_handlers
 from opkit.testing import FakeEventInjector
 from tests.support import ROOT
-from tests.support.transcripts import FILE_NAME
+from tests.support.transcripts import FILE_NAME, code_blocks
 
 from .blocks import run_block
 
@@ -25,9 +25,9 @@ def blocks(path):
     """Yield the Python blocks of a document, with their line numbers as test IDs."""
     # test_examples.py runs the generated blocks, which come from docstrings.
     text = REFERENCE["GENERATED"].sub(lambda block: "\n" * block[0].count("\n"), path.read_text())
-    for match in re.finditer(r"^```python\n(.*?)^```$", text, re.DOTALL | re.MULTILINE):
-        line = text[: match.start()].count("\n") + 2
-        yield pytest.param(match.group(1), id=f"{path.name}:{line}")
+    for block in code_blocks(text):
+        if block.language == "python":
+            yield pytest.param(block.text, id=f"{path.name}:{block.line}")
 
 
 # tests/e2e/manual runs the blocks that are whole files.

@@ -3,13 +3,12 @@
 import textwrap
 
 from tests.support import ROOT
-from tests.support.transcripts import BLOCK
+from tests.support.transcripts import sources
 
 
 def test_each_excerpt_is_in_the_sample():
     code = "".join(path.read_text() for path in ROOT.glob("samples/route_proxy/*.py"))
-    blocks = BLOCK.findall((ROOT / "docs/guides/other-objects.md").read_text())
-    excerpts = [text for language, text in blocks if language == "py"]
+    excerpts = sources((ROOT / "docs/guides/other-objects.md").read_text(), "py")
     assert excerpts
     for excerpt in excerpts:
         assert any(textwrap.indent(excerpt, " " * depth) in code for depth in (0, 4, 8)), excerpt
