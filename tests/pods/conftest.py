@@ -9,7 +9,7 @@ from .cluster import NAMESPACE, Cluster
 
 
 def required(variable):
-    return os.environ.get(variable) or pytest.fail(f"set {variable}; see CONTRIBUTING.md", pytrace=False)
+    return os.environ.get(variable) or pytest.fail(f"set {variable}; see docs/maintainers/tests.md", pytrace=False)
 
 
 @pytest.fixture(scope="session")
