@@ -1,1 +1,1 @@
-"""Test generated images, manifests and charts in real Pods. docs/maintainers/tests.md says how to provide the cluster."""
+"""Test generated images, manifests and charts in real Pods. docs/maintainers/tests.md describes the cluster."""

@@ -91,7 +91,8 @@ def retain(manifest: object) -> Retained | None:
 
     Use it for volumes, and around `create_only` for the passwords that they need. The child has no owner reference, and
     loses one that it has. An owner that is created again under the same name gets it back. Listing it without `retain`
-    makes it an ordinary child again. `None` is returned unchanged.
+    makes it an ordinary child again. If its Namespace or CRD is a child, retain that too. `None` is returned
+    unchanged.
 
     ```python
     import secrets

@@ -21,6 +21,8 @@ class Defaults:
     """Whether an object can become a child without a record that it was one."""
     recognizes_clones: bool
     """Whether an owner that is restored into another namespace owns the children that were restored with it."""
+    allows_ineffective_retain: bool
+    """Whether a retained child gets only a warning if its Namespace or CRD is an ordinary child."""
     handler_timeout: float | None
     limits_client_requests: bool
     """Whether the requests of injected clients have the timeouts of `cluster`."""
@@ -47,6 +49,7 @@ UNDECLARED = Defaults(
     runs_if_when_raises=True,
     adopts_existing=True,
     recognizes_clones=False,
+    allows_ineffective_retain=True,
     handler_timeout=None,
     limits_client_requests=False,
     lists_all_namespaces=True,
@@ -63,6 +66,7 @@ NEWEST = Defaults(
     runs_if_when_raises=False,
     adopts_existing=False,
     recognizes_clones=True,
+    allows_ineffective_retain=False,
     handler_timeout=600.0,
     limits_client_requests=True,
     lists_all_namespaces=False,

@@ -32,6 +32,7 @@ def defaults_lines(defaults: Defaults) -> Iterator[str]:
         "when= raises": "the handler runs" if defaults.runs_if_when_raises else "the run fails, and is retried",
         "someone else's object": "usually adopted" if defaults.adopts_existing else "AlreadyOwned, unless adopt=True",
         "a clone's children": "owned by the clone" if defaults.recognizes_clones else "not recognized",
+        "retain in an owned Namespace or CRD": "reported" if defaults.allows_ineffective_retain else "rejected",
         "handler timeout": f"{defaults.handler_timeout:g} s" if defaults.handler_timeout else "none",
         "injected client timeout": "as for cluster" if defaults.limits_client_requests else "the library's own",
         "cluster.list": "all namespaces" if defaults.lists_all_namespaces else "the object's namespace",

@@ -12,7 +12,7 @@ _NAMED = 3
 
 
 class Failures:
-    """Collect the first error in each namespace. Each cluster-scoped child counts as a namespace of its own."""
+    """Collect the first error in each namespace. A cluster-scoped child other than a Namespace stands alone."""
 
     def __init__(self, *, is_enabled: bool) -> None:
         """Create the collection. Without `is_enabled`, every error is raised at once."""
@@ -45,4 +45,6 @@ class Failures:
 
 def _place_of(child: Raw) -> Hashable:
     meta = metadata(child)
+    if (child.get("apiVersion"), child.get("kind")) == ("v1", "Namespace"):
+        return str(meta.get("name"))  # it may be someone else's, so nothing may be written into it
     return meta.get("namespace") or (child.get("kind"), meta.get("name"))

@@ -53,7 +53,7 @@ def rejection(live: Raw, marks: Marks, ownership: Ownership) -> AlreadyOwned:
         return already_owned(live, controller)
     else:
         remedy = f"give the child another name or, if that owner is gone, remove the label {OWNER_LABEL}"
-        detail = f"belongs to {recorded}; {remedy}"
+        detail = f"belongs to {recorded}; {remedy}, and pass adopt=True"
     if (
         not ownership.options.defaults.adopts_existing
         and marks.provenance is None

@@ -27,11 +27,9 @@ from opkit._runtime.children.marks import Marks, Relation, is_cross_namespace
 from opkit._runtime.children.ownership import Ownership, has_same_marks
 from opkit._runtime.children.parent import Parent
 from opkit._runtime.children.pruning import Pruner
+from opkit._runtime.children.retention import ChildKey, check_retention
 from opkit._runtime.children.shapes import ShapeComparison, Unchanged
 from opkit.errors import AlreadyExists, ApiError
-
-_Key = tuple[tuple[str, str], str | None, str]
-"""The identity of a child in all API versions: its group and plural, its namespace and its name."""
 
 
 class Synced:
@@ -39,7 +37,7 @@ class Synced:
 
     def __init__(self) -> None:
         self.groups: set[str] = set()
-        self.children: set[_Key] = set()
+        self.children: dict[ChildKey, ChildOptions] = {}
 
     def has(self, resource: Resource, raw: Raw) -> bool:
         """Return whether an object was listed in any group."""
@@ -56,6 +54,10 @@ class _Child:
     """The marks of the cached child, if they differ from the manifest's."""
     unchanged: Unchanged | None = None
     """The apply, if it would have changed nothing when the call began."""
+
+    @property
+    def options(self) -> ChildOptions:
+        return self.ownership.options
 
 
 class ChildSync:
@@ -230,7 +232,7 @@ class ChildSync:
         """Note the marks of a stored child, and name another author in its manifest if that one must stay."""
         child.known_marks = child.ownership.marks_of(stored, self._state.author.operator)
         child.ownership.author = self._state.author_for(stored, child.known_marks)
-        child.manifest = child.ownership.marked(child.manifest, child.ownership.options.usual_action, stored)
+        child.manifest = child.ownership.marked(child.manifest, child.options.usual_action, stored)
 
     async def _resource_of(self, manifest: Raw) -> Resource:
         """Return the resource of a child. One that an earlier child defines need not be served yet."""
@@ -280,7 +282,7 @@ class ChildSync:
 
     async def _check_stored(self, child: _Child) -> None:
         """Raise before any write if the cache suggests, and the server confirms, that a child is not ours to write."""
-        options = child.ownership.options
+        options = child.options
         if options.is_cross_namespace:
             CrossNamespaceChildren(self._parent, self._executor).check_watched(child.manifest)
         if (marks := child.known_marks) is None:
@@ -294,9 +296,9 @@ class ChildSync:
 
     def _check_not_taken(self, child: _Child, live: Raw) -> None:
         marks = child.ownership.marks_of(live, self._state.author.operator)
-        if decide_write(marks, child.ownership.options) is WriteAction.REJECT:
+        if decide_write(marks, child.options) is WriteAction.REJECT:
             self._executor.planner(child.ownership).report(WriteAction.REJECT, live, marks)
-        if marks.group in (None, child.ownership.options.group):
+        if marks.group in (None, child.options.group):
             return
         # Each controller would overwrite the label, and so trigger the other, forever.
         if other_controllers := self._parent.other_controllers(marks):
@@ -306,31 +308,34 @@ class ChildSync:
             )
 
     def _reserve(self, group: str, children: Iterable[_Child | Unchanged]) -> None:
-        """Record a group and its children, or raise `ValueError` for a repetition, also by a concurrent call."""
+        """Record a group and its children, or raise `ValueError` if they conflict, also with another call's."""
         if group in self._synced.groups:
             raise ValueError(
                 f"cluster.sync() was already called for the group {group!r} in this run, and each call deletes the "
                 "children of the other; pass all children in one list, or give each call its own group="
             )
-        keys: set[_Key] = set()
+        listed: dict[ChildKey, ChildOptions] = {}
         for child in children:
             key = _key_of(child.resource, child.manifest)
-            if key in keys or key in self._synced.children:
+            if key in listed or key in self._synced.children:
                 raise ValueError(
                     f"cluster.sync(): {_describe(child)} is listed twice in this run; remove or rename one"
                 )
-            keys.add(key)
+            listed[key] = child.options
+        # A run with many groups would otherwise check all earlier children for each.
+        if any(options.is_retained or options.holds_data for options in listed.values()):
+            check_retention(self._synced.children | listed, self._state.defaults)
         self._synced.groups.add(group)
-        self._synced.children |= keys
+        self._synced.children |= listed
 
     async def _write_all(self, children: Sequence[_Child], failures: Failures) -> list[Body]:
-        if outside := [child for child in children if child.ownership.options.is_cross_namespace]:
+        if outside := [child for child in children if child.options.is_cross_namespace]:
             await self._prepare_owner(outside)
         stored = []
         for child in children:
             try:
                 if not failures.blocks(child.manifest):
-                    write = self._write_outside if child.ownership.options.is_cross_namespace else self._write
+                    write = self._write_outside if child.options.is_cross_namespace else self._write
                     stored.append(await write(child))
             except ApiError as error:
                 failures.add(child.manifest, error)
@@ -339,7 +344,7 @@ class ChildSync:
     async def _prepare_owner(self, outside: Sequence[_Child]) -> None:
         """Give the owner what deletes its cross-namespace children, in place of what its predecessor had."""
         lifetime = CrossNamespaceChildren(self._parent, self._executor)
-        if not all(child.ownership.options.is_retained for child in outside):
+        if not all(child.options.is_retained for child in outside):
             lifetime.note_listed()
             await lifetime.prepare()
         known = [child.known_marks for child in outside if child.known_marks is not None]
@@ -363,7 +368,7 @@ class ChildSync:
             return self._skip(child.unchanged)
         if self._earlier_crds.of(child.manifest) is not None:
             child.resource = await self._executor.targets.resolve_kind(child.manifest)
-        if child.ownership.options.is_create_only:
+        if child.options.is_create_only:
             stored = await self._create_once(child)
         else:
             stored = await self._executor.apply(child.resource, child.manifest, child.ownership, force=True)
@@ -393,6 +398,6 @@ def _describe(child: _Child | Unchanged) -> str:
     return f"{child.resource.kind} {reference(child.manifest)}"
 
 
-def _key_of(resource: Resource, raw: Raw) -> _Key:
+def _key_of(resource: Resource, raw: Raw) -> ChildKey:
     meta = metadata(raw)
     return resource.kind_key, meta.get("namespace") if resource.namespaced else None, meta["name"]

@@ -344,6 +344,7 @@ class Attempt(Hooks):
             return ""
         change = self._recording.rounds[self.fault.missed_round + 1].changes[0]
         return (
+            "An operator that is down in production can miss this state too. "
             "If no operator could make up for the missed state, as after a pause or a rejected spec, "
             f"call op.checkpoint() before the test {change.text} ({change.where})."
         )

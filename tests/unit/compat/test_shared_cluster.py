@@ -42,7 +42,7 @@ def test_an_invalid_referrer_holds_what_it_used_in_another_namespace(stored, eve
     stored["applied"]["widgets"][0]["spec"] = {}
     op = event_injector(applying_operator())
     restore(op, stored["applied"])
-    op.delete(op.get("secrets", "used", namespace="vault"))
+    op.delete(("secrets", "used", "vault"))
     op.advance(600)
     assert op.exists("secrets", "used", namespace="vault")
     op.delete(SHOP)

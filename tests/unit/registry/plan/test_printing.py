@@ -92,6 +92,7 @@ def test_plan_prints_as_text(plan):
           when= raises: the handler runs
           someone else's object: usually adopted
           a clone's children: not recognized
+          retain in an owned Namespace or CRD: reported
           handler timeout: none
           injected client timeout: the library's own
           cluster.list: all namespaces
