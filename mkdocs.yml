@@ -82,7 +82,6 @@ nav:
       - docs/guides/fault-search.md
       - docs/guides/local-development.md
       - docs/guides/migrating-from-kopf.md
-      - docs/guides/hosting-kopf.md
       - docs/guides/extending.md
   - Operations:
       - docs/operations/deploying.md
@@ -117,7 +116,6 @@ nav:
       - docs/reference/object-metadata.md
       - Details:
           - docs/reference/handlers.md
-          - docs/reference/backoff.md
           - docs/reference/children.md
           - docs/reference/external-services.md
           - docs/reference/models.md
@@ -147,9 +145,14 @@ nav:
       - docs/upgrading.md
       - docs/versioning.md
       - docs/performance.md
-      - benchmarks/README.md
-      - docs/maintainers/architecture.md
-      - docs/maintainers/specification.md
-      - CONTRIBUTING.md
       - SECURITY.md
       - License: LICENSE.md
+  - For maintainers:
+      - CONTRIBUTING.md
+      - docs/maintainers/tests.md
+      - docs/maintainers/architecture.md
+      - docs/maintainers/specification.md
+      - benchmarks/README.md
+      - docs/maintainers/measurements.md
+      - docs/maintainers/releasing.md
+      - tests/compat/releases/README.md

@@ -11,7 +11,7 @@ from mkdocs.structure.files import File, Files, InclusionLevel
 from mkdocs.structure.pages import Page
 
 ROOT = Path(__file__).resolve().parents[2]
-PAGES = ("*.md", "docs/**/*.md", "samples/*/README.md", "benchmarks/README.md")
+PAGES = ("*.md", "docs/**/*.md", "samples/*/README.md", "benchmarks/README.md", "tests/compat/releases/README.md")
 COPIED = ("docs/*.svg", "docs/images/*", "docs/dashboards/*")
 # A search should find the manual first.
 RANKED_LAST = (

@@ -39,9 +39,9 @@ def test_an_applied_child_is_adopted_by_its_restored_owner(stored, event_injecto
 
 
 def test_an_invalid_referrer_holds_what_it_used_in_another_namespace(stored, event_injector):
-    stored["applied"]["widgets"][0]["spec"] = {}
     op = event_injector(applying_operator())
     restore(op, stored["applied"])
+    op.modify(SHOP, {"spec": {"secret": None}})  # before the operator starts
     op.delete(("secrets", "used", "vault"))
     op.advance(600)
     assert op.exists("secrets", "used", namespace="vault")
