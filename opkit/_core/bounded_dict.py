@@ -9,7 +9,7 @@ K = TypeVar("K")
 V = TypeVar("V")
 
 # Finding a dict's first key scans the deleted ones, so a large dict drops one more entry for this many.
-_ENTRIES_PER_EXTRA_DROP = 5000
+_ENTRIES_PER_EXTRA_DROP = 20_000
 
 
 class BoundedDict(dict[K, V]):

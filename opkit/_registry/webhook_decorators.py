@@ -44,8 +44,8 @@ def validate(
     - `label_selector`: the objects for which the API server calls the webhook. On an update, either the old or the
       new object must match. A request to `scale`, `eviction`, `binding` or `token` lacks the object's labels.
     - `namespace_selector`: the labels of the namespaces in which it does. It narrows the installation's namespaces:
-      those after `--watch-namespace`, or without `--watch-namespace` or with a pattern, all but the operator's own
-      namespace and kube-system.
+      those after `--watch-namespace`, or without `--watch-namespace` or with a pattern, all but kube-system and, for
+      the kinds that deploy an operator, its own namespace.
     - `all_namespaces`: also apply outside the installation's namespaces, including kube-system and the operator's own.
     - `match`: CEL expressions that must all be true for the API server to call the webhook (Kubernetes 1.28).
     - `dry_run_safe`: `False` declares that the function has side effects, which it skips if `dry_run` is true.

@@ -6,7 +6,7 @@ from opkit._core.bounded_dict import BoundedDict
 
 
 @pytest.mark.parametrize("add", [BoundedDict.__setitem__, BoundedDict.setdefault, BoundedDict.renew])
-@pytest.mark.parametrize(("limit", "fewest"), [(1, 1), (100, 100), (10_000, 9_990)])
+@pytest.mark.parametrize(("limit", "fewest"), [(1, 1), (100, 100), (20_000, 19_999)])
 def test_the_newest_entries_stay(add, limit, fewest):
     entries = BoundedDict(limit)
     for number in range(2 * limit):
