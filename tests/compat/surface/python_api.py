@@ -28,14 +28,16 @@ OPAQUE = {
     "history",
     "loop",
     "meters",
+    "namespace_selector",
     "process",
     "room_of",
     "rooms",
+    "selector",
     "store",
     "streams",
 }
 # Exported for annotations: users never create these, so only their documented members are recorded.
-ONLY_RETURNED = {"CreateOnly", "Handle", "Lease", "Replica", "RequestFailure", "Retained", "WatchFailure"}
+ONLY_RETURNED = {"CreateOnly", "Handle", "Lease", "Replica", "RequestFailure", "Retained", "Select", "WatchFailure"}
 MACHINE_DEPENDENT = {"settings.parallel.limit"}
 
 
