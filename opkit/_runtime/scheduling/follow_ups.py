@@ -152,6 +152,7 @@ class FollowUps:
             self._has_warned = True
             logger.warning(
                 "%s has created a child in %d runs without converging, so its new children trigger no more runs. "
+                "An adoption counts too. "
                 "Create only what is missing, or return opkit.success(requeue_after=...) if more steps remain.",
                 report.handler,
                 runs,
