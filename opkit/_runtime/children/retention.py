@@ -13,27 +13,43 @@ logger = logging.getLogger("opkit.objects")
 ChildKey = tuple[tuple[str, str], str | None, str]
 """The identity of a child in all API versions: its group and plural, its namespace and its name."""
 
+_Children = Mapping[ChildKey, ChildOptions]
+
 _NAMESPACES = ("", "namespaces")
 _CRDS = ("apiextensions.k8s.io", "customresourcedefinitions")
 
 
-def check_retention(children: Mapping[ChildKey, ChildOptions], defaults: DefaultsInEffect) -> None:
-    """Raise `ValueError`, or warn with older defaults, if the children of a run contradict `opkit.retain`."""
-    if (problem := _find_problem(children)) is None:
-        return
-    fix = "wrap that in opkit.retain too"
-    if not defaults.values.allows_ineffective_retain:
-        raise ValueError(f"cluster.sync(): {problem}; {fix}")
-    if advice := defaults.advise_once("allows_ineffective_retain", goal="rule out this loss", option=fix):
-        logger.warning("cluster.sync(): %s. %s", problem, advice)
+class Retention:
+    """Check the children of one run against each other, in time that is linear in their number."""
+
+    def __init__(self) -> None:
+        self._losses: dict[ChildKey, str] = {}
+        """For each Namespace and CRD of a retained child, what its deletion would do."""
+
+    def add(self, listed: _Children, earlier: _Children, defaults: DefaultsInEffect) -> None:
+        """Record a group. Raise `ValueError`, or warn with older defaults, if it contradicts `opkit.retain`."""
+        losses = _find_losses(listed)
+        for container in (*losses, *(key for key in listed if key in self._losses)):
+            options = listed.get(container) or earlier.get(container)
+            if options is not None and not options.is_retained:
+                _report(losses.get(container) or self._losses[container], defaults)
+        self._losses |= losses
 
 
-def _find_problem(children: Mapping[ChildKey, ChildOptions]) -> str | None:
+def _find_losses(children: _Children) -> dict[ChildKey, str]:
+    losses: dict[ChildKey, str] = {}
     for ((group, plural), namespace, name), options in children.items():
         if not options.is_retained:
             continue
         containers = {"Namespace": (_NAMESPACES, None, namespace or ""), "CRD": (_CRDS, None, f"{plural}.{group}")}
         for kind, key in containers.items():
-            if key in children and not children[key].is_retained:
-                return f"{plural}/{name} is retained, but would be deleted with its {kind} {key[2]}"
-    return None
+            losses.setdefault(key, f"{plural}/{name} is retained, but would be deleted with its {kind} {key[2]}")
+    return losses
+
+
+def _report(loss: str, defaults: DefaultsInEffect) -> None:
+    fix = "wrap that in opkit.retain too"
+    if not defaults.values.allows_ineffective_retain:
+        raise ValueError(f"cluster.sync(): {loss}; {fix}")
+    if advice := defaults.advise_once("allows_ineffective_retain", goal="rule out this loss", option=fix):
+        logger.warning("cluster.sync(): %s. %s", loss, advice)

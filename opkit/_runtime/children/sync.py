@@ -27,7 +27,7 @@ from opkit._runtime.children.marks import Marks, Relation, is_cross_namespace
 from opkit._runtime.children.ownership import Ownership, has_same_marks
 from opkit._runtime.children.parent import Parent
 from opkit._runtime.children.pruning import Pruner
-from opkit._runtime.children.retention import ChildKey, check_retention
+from opkit._runtime.children.retention import ChildKey, Retention
 from opkit._runtime.children.shapes import ShapeComparison, Unchanged
 from opkit.errors import AlreadyExists, ApiError
 
@@ -38,6 +38,7 @@ class Synced:
     def __init__(self) -> None:
         self.groups: set[str] = set()
         self.children: dict[ChildKey, ChildOptions] = {}
+        self.retention = Retention()
 
     def has(self, resource: Resource, raw: Raw) -> bool:
         """Return whether an object was listed in any group."""
@@ -322,9 +323,7 @@ class ChildSync:
                     f"cluster.sync(): {_describe(child)} is listed twice in this run; remove or rename one"
                 )
             listed[key] = child.options
-        # A run with many groups would otherwise check all earlier children for each.
-        if any(options.is_retained or options.holds_data for options in listed.values()):
-            check_retention(self._synced.children | listed, self._state.defaults)
+        self._synced.retention.add(listed, self._synced.children, self._state.defaults)
         self._synced.groups.add(group)
         self._synced.children |= listed
 
