@@ -22,7 +22,7 @@ class Definitions:
 
     def add(self, manifest: Raw) -> None:
         """Record the kind that a manifest defines, if it is a CRD. The API server reports a malformed one."""
-        if manifest["kind"] != "CustomResourceDefinition" or manifest["apiVersion"] != "apiextensions.k8s.io/v1":
+        if _type_of(manifest) != ("apiextensions.k8s.io/v1", "CustomResourceDefinition"):
             return
         with contextlib.suppress(AttributeError, KeyError, TypeError):
             spec, names = manifest["spec"], manifest["spec"]["names"]
@@ -40,7 +40,11 @@ class Definitions:
 
     def of(self, manifest: Raw) -> Resource | None:
         """Return the resource of a manifest, if one of the CRDs defines it."""
-        return self._kinds.get((manifest["apiVersion"], manifest["kind"])) if self._kinds else None
+        return self._kinds.get(_type_of(manifest)) if self._kinds else None
+
+
+def _type_of(manifest: Raw) -> tuple[str, str]:
+    return manifest.get("apiVersion", ""), manifest.get("kind", "")
 
 
 async def once_served(resolve: Callable[[], Awaitable[Resource]]) -> Resource:

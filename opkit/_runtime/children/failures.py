@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Hashable
 
 from opkit._core.api.body import Raw, metadata, reference
+from opkit._runtime.children.definitions import Definitions
 from opkit.errors import ApiError, is_not_leading
 
 # The errors that are named after the first.
@@ -12,16 +13,17 @@ _NAMED = 3
 
 
 class Failures:
-    """Collect the first error in each namespace. A cluster-scoped child other than a Namespace stands alone."""
+    """Collect the first error in each namespace, and that of each cluster-scoped child."""
 
     def __init__(self, *, is_enabled: bool) -> None:
         """Create the collection. Without `is_enabled`, every error is raised at once."""
         self.errors: dict[Hashable, ApiError] = {}
         self._is_enabled = is_enabled
+        self._failed_crds = Definitions()
 
     def blocks(self, child: Raw) -> bool:
-        """Return whether an earlier child in the same namespace has failed."""
-        return bool(self.errors) and _place_of(child) in self.errors
+        """Return whether a child's Namespace or CRD, or an earlier child in its namespace, has failed."""
+        return bool(self.errors) and (_place_of(child) in self.errors or self._failed_crds.of(child) is not None)
 
     def add(self, child: Raw, error: ApiError) -> None:
         """Record the error of a request for a child, or raise it if no other request should follow."""
@@ -31,6 +33,7 @@ class Failures:
         if (name := reference(child)) not in error.message:  # a quota or a policy may not name the namespace
             error.message = f"{child.get('kind')} {name}: {error.message}"
         self.errors.setdefault(_place_of(child), error)
+        self._failed_crds.add(child)
 
     def check(self) -> None:
         """Raise the first error, with the others in its message."""

@@ -86,3 +86,12 @@ def test_nothing_is_written_into_a_namespace_that_is_someone_elses(start):
     assert isinstance(op.calls()[-1].error, opkit.AlreadyOwned)
     assert not op.list("secrets")
     assert op.exists("widgets", "key")
+
+
+@pytest.mark.rule("13.30")
+def test_no_object_is_written_for_a_crd_that_is_someone_elses(start):
+    op = start([CRD, WIDGET, NAMESPACE, SECRET], cross_namespace=True)  # the injector has installed the CRD
+    op.drain()
+    assert isinstance(op.calls()[-1].error, opkit.AlreadyOwned)
+    assert not op.list("widgets")
+    assert op.exists("secrets", "key", "shop")
