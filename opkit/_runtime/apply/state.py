@@ -15,7 +15,7 @@ _MAX_REMEMBERED = 100_000
 
 
 def bounded() -> BoundedDict[Any, Any]:
-    """Return an empty dict with room for the children of a large operator."""
+    """Return an empty dict that can hold the children of a large operator."""
     return BoundedDict(_MAX_REMEMBERED)
 
 
