@@ -99,7 +99,8 @@ def search(tmp_path, *arguments):
         "--opkit-faults",
     ]
     command += ["-p", "no:asyncio", "-p", "no:cacheprovider", f"--junitxml={results}", *arguments]
-    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=900)
+    # The timeout only ends a hang. On a slow, busy machine, the search of one sample takes over 15 minutes.
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=3600)
     assert done.returncode in (0, 1), done.stdout + done.stderr
     failures = {
         case.get("name"): next((one.text for one in case if one.tag in ("failure", "error")), None)
