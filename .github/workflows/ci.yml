@@ -22,7 +22,7 @@ jobs:
       image: python:3.11-bookworm
       # Tests check that processes have ended, so orphans must be reaped.
       options: --init --shm-size 1g
-    timeout-minutes: ${{ (github.event_name == 'push' || github.event_name == 'pull_request') && 45 || 120 }}
+    timeout-minutes: ${{ (github.event_name == 'push' || github.event_name == 'pull_request') && 45 || 240 }}
     defaults:
       run:
         shell: bash
