@@ -457,8 +457,10 @@ def test_polls_and_probes_have_their_own_thread_pool(loop):
         pool = Pool(1)
         busy = pool.handlers.start(release.wait, "handler")
         looked = await pool.activities.start(lambda: "looked", "poll")
-        assert pool.working() == ["handler"]
+        await asyncio.sleep(0)  # if the future was already done, its callbacks have not run yet
+        working = pool.working()
         release.set()
+        assert working == ["handler"]
         assert await busy and looked == "looked"
         pool.close()
 
