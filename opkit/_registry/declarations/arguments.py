@@ -1,7 +1,8 @@
 """
 List the arguments that a handler can request by name.
 
-Signature checks, the runtime and the generated reference all use this list.
+Signature checks, the runtime and the generated reference all use this list. Never add a name: a handler may already
+receive its object under it. A new argument is requested by its annotation.
 """
 
 from __future__ import annotations
