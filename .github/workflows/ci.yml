@@ -15,31 +15,59 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
+  # A push has one job. At night, each step of `.ci/run release` has its own.
+  plan:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    outputs:
+      names: ${{ steps.list.outputs.names }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+
+      - id: list
+        shell: bash
+        run: |
+          python3 -m venv "$RUNNER_TEMP/tox"
+          "$RUNNER_TEMP/tox/bin/pip" install -q tox tox-uv
+          names="$("$RUNNER_TEMP/tox/bin/tox" list --no-desc -m release | jq -Rnc '[inputs] - ["pods"]')"
+          echo "names=$names" >>"$GITHUB_OUTPUT"
+
   test:
+    name: ${{ matrix.step == 'short' && 'test' || matrix.step }}
+    needs: plan
+    if: ${{ !cancelled() && needs.plan.result != 'failure' }}
+    strategy:
+      fail-fast: false
+      matrix:
+        step: ${{ fromJSON(needs.plan.outputs.names || '["short"]') }}
     runs-on: ubuntu-24.04
     # The e2e tier uses Debian 12's packages. Ubuntu has no kubectl 1.20, and its Chromium is a snap.
     container:
       image: python:3.11-bookworm
       # Tests check that processes have ended, so orphans must be reaped.
       options: --init --shm-size 1g
-    timeout-minutes: ${{ (github.event_name == 'push' || github.event_name == 'pull_request') && 45 || 240 }}
+    timeout-minutes: ${{ matrix.step == 'short' && 45 || 90 }}
     defaults:
       run:
         shell: bash
     env:
-      MODE: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && 'full' || '' }}
+      STEP: ${{ matrix.step }}
       # .ci/run replaces HOME, so the caches are elsewhere.
       OPKIT_TEST_CACHE: /var/cache/opkit/programs
       PIP_CACHE_DIR: /var/cache/opkit/pip
     steps:
       - uses: actions/checkout@v5
         with:
+          fetch-depth: 0  # released-tests needs a release's commit
           persist-credentials: false
 
       - uses: actions/cache@v4
         with:
           path: /var/cache/opkit
-          key: opkit-${{ env.MODE || 'short' }}-${{ hashFiles('setup.cfg', 'tests/e2e/prepare.py', 'tests/e2e/**/*.go', 'tests/e2e/**/go.*', 'tests/e2e/**/pom.xml') }}
+          key: opkit-${{ matrix.step }}-${{ hashFiles('setup.cfg', 'tests/e2e/prepare.py', 'tests/e2e/**/*.go', 'tests/e2e/**/go.*', 'tests/e2e/**/pom.xml') }}
 
       - uses: actions/setup-go@v6
         with:
@@ -55,24 +83,29 @@ jobs:
           DEBIAN_FRONTEND: noninteractive
         run: |
           packages=(jq postgresql procps redis-server)
-          if [ "$MODE" = full ]; then
+          if [[ "$STEP" == e2e-* ]]; then
             packages+=(chromium fonts-dejavu-core maven openjdk-17-jdk-headless pgbouncer prometheus)
           fi
           apt-get -q update
           apt-get -qy install --no-install-recommends "${packages[@]}"
 
       - name: Install kube-apiserver 1.37
+        if: contains(fromJSON('["short", "e2e-full", "idle"]'), matrix.step)
         env:
           GOTOOLCHAIN: auto  # setup-envtest may need a newer Go
         run: |
           assets="$(go run sigs.k8s.io/controller-runtime/tools/setup-envtest@latest use --bin-dir /var/cache/opkit/envtest -p path 1.37.x)"
           echo "KUBEBUILDER_ASSETS_NEWEST=$assets" >>"$GITHUB_ENV"
 
-      - name: Install kube-apiserver 1.20 and a newer Python
-        if: env.MODE == 'full'
+      - name: Install kube-apiserver 1.20
+        if: contains(fromJSON('["e2e-oldest", "soak"]'), matrix.step)
         run: |
           micromamba create -qy -p /opt/kube-1.20 --override-channels -c conda-forge kubernetes-server=1.20 etcd
           echo "KUBEBUILDER_ASSETS_OLDEST=/opt/kube-1.20/bin" >>"$GITHUB_ENV"
+
+      - name: Install a newer Python
+        if: matrix.step == 'newest'
+        run: |
           # Only this name goes on PATH, so that python3 remains 3.11.
           micromamba create -qy -p /opt/python --override-channels -c conda-forge python=3.13
           ln -s /opt/python/bin/python3.13 /usr/local/bin/
@@ -81,12 +114,13 @@ jobs:
         run: |
           # The checkout belongs to the runner's user, and the container runs as root.
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
-          .ci/run ${MODE:+"$MODE"}
+          git config --global --add safe.directory "$GITHUB_WORKSPACE/.git"
+          .ci/run "$STEP"
 
       - uses: actions/upload-artifact@v4
         if: failure()
         with:
-          name: screenshots
+          name: screenshots-${{ matrix.step }}
           path: build/screenshots
           if-no-files-found: ignore
           retention-days: 7

@@ -17,87 +17,101 @@ from tests.unit.testing import test_random_faults as one_replica
 from tests.unit.workqueue.backends import test_randomized as shared_queue
 
 
+def invariant_seeds(total, *, in_unit_tier):
+    """Return `total` seeds. `.ci/run full` leaves out those that its unit tier has already run."""
+    return [pytest.param(seed, marks=pytest.mark.exhaustive if seed < in_unit_tier else ()) for seed in range(total)]
+
+
+@pytest.mark.exhaustive
 @pytest.mark.opkit_interleavings(200)
 def test_single_leader(replicas):
     election.test_no_overlap_and_no_missed_change(replicas)
 
 
+@pytest.mark.exhaustive
 @pytest.mark.opkit_interleavings(100)
 def test_sharded_replicas(replicas):
     election.test_no_overlap_with_sharding(replicas)
 
 
+@pytest.mark.exhaustive
 @pytest.mark.opkit_interleavings(60)
 def test_sharded_replicas_with_partial_caches(replicas):
     partial_cache.test_no_overlap_and_no_missed_change(replicas)
 
 
+@pytest.mark.exhaustive
 @pytest.mark.opkit_interleavings(30)
 def test_one_replica(replicas):
     one_replica.test_one_replica_survives_random_faults(replicas)
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("seed", range(150))
 def test_single_lease(seed):
     leases.test_single(seed)
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("seed", range(20))
 def test_shard_leases(seed):
     leases.test_ring(seed)
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("seed", range(6))
 @pytest.mark.parametrize("fault", database.FAULTS)
 def test_database_sample(fault, seed, monkeypatch):
     database.test_no_failed_request_loses_or_duplicates_anything(fault, seed, monkeypatch)
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("seed", range(24))
 def test_shared_queue(seed):
     shared_queue.test_nothing_is_lost_or_run_twice_at_once(seed)
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("seed", range(200))
 def test_runtime_guarantees(seed):
     runtime.test_invariants_hold(seed)
 
 
-@pytest.mark.parametrize("seed", range(120))
+@pytest.mark.parametrize("seed", invariant_seeds(120, in_unit_tier=80))
 @pytest.mark.parametrize("defaults", DEFAULTS)
 def test_invariants(seed, defaults, caplog):
     invariants.test_no_scenario_breaks_an_invariant(seed, defaults, caplog)
 
 
-@pytest.mark.parametrize("seed", range(80))
+@pytest.mark.parametrize("seed", invariant_seeds(80, in_unit_tier=60))
 @pytest.mark.parametrize("defaults", DEFAULTS)
 def test_features(seed, defaults, caplog):
     features.test_no_scenario_loses_or_leaks_a_resource(seed, defaults, caplog)
 
 
-@pytest.mark.parametrize("seed", range(300))
+@pytest.mark.parametrize("seed", invariant_seeds(300, in_unit_tier=80))
 def test_restores(seed, caplog):
     restores.test_ownership_survives_restores_and_reinstallations(seed, None, caplog)
 
 
-@pytest.mark.parametrize("seed", range(150))
+@pytest.mark.parametrize("seed", invariant_seeds(150, in_unit_tier=80))
 def test_restores_and_clones(seed, caplog):
     restores.test_ownership_survives_restores_and_reinstallations(seed, "0.4", caplog)
 
 
-@pytest.mark.parametrize("seed", range(160))
+@pytest.mark.parametrize("seed", invariant_seeds(160, in_unit_tier=80))
 @pytest.mark.parametrize("defaults", DEFAULTS)
 def test_restored_buckets(seed, defaults, caplog):
     restores.test_only_its_owner_deletes_a_bucket_despite_lost_records_and_failed_lists(seed, defaults, caplog)
 
 
-@pytest.mark.parametrize("seed", range(240))
+@pytest.mark.parametrize("seed", invariant_seeds(240, in_unit_tier=48))
 @pytest.mark.parametrize("defaults", DEFAULTS)
 def test_second_client(seed, defaults, caplog):
     second_client.test_no_write_undoes_another_clients_change(seed, defaults, caplog)
 
 
-@pytest.mark.parametrize("seed", range(150))
+@pytest.mark.parametrize("seed", invariant_seeds(150, in_unit_tier=16))
 @pytest.mark.parametrize("defaults", DEFAULTS)
 def test_two_teams(event_injector, seed, defaults, caplog):
     two_teams.test_a_neighbor_changes_nothing_for_a_team(event_injector, seed, defaults, caplog)

@@ -69,7 +69,7 @@ RENAMED = {
 }
 
 
-@pytest.fixture(params=["plain", pytest.param("renamed", marks=pytest.mark.full)])
+@pytest.fixture(params=["plain", pytest.param("renamed", marks=[pytest.mark.full, pytest.mark.exhaustive])])
 def corpus(request, tmp_path, monkeypatch):
     """Return the directory of the corpus, or of a copy with the newest defaults and with misleading words."""
     if request.param == "plain":
@@ -146,7 +146,9 @@ def test_repeats_pass_and_lost_or_different_calls_are_found_in_any_style(tmp_pat
     assert found == {test for test, failure in failures.items() if failure}, output
 
 
+# The unit tier searches only the tests that have the marker `opkit_faults`.
 @pytest.mark.full
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("tests", sorted(ROOT.glob("samples/*/test_handlers.py")), ids=lambda path: path.parent.name)
 def test_samples_pass(tmp_path, tests):
     failures, output = search(tmp_path, tests, "--opkit-seed=0")
