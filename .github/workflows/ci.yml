@@ -83,14 +83,14 @@ jobs:
           DEBIAN_FRONTEND: noninteractive
         run: |
           packages=(jq postgresql procps redis-server)
-          if [[ "$STEP" == e2e-* ]]; then
+          if [[ "$STEP" == e2e-* || "$STEP" == other-cases ]]; then
             packages+=(chromium fonts-dejavu-core maven openjdk-17-jdk-headless pgbouncer prometheus)
           fi
           apt-get -q update
           apt-get -qy install --no-install-recommends "${packages[@]}"
 
       - name: Install kube-apiserver 1.37
-        if: contains(fromJSON('["short", "e2e-full", "idle"]'), matrix.step)
+        if: contains(fromJSON('["short", "e2e-full", "other-cases", "idle"]'), matrix.step)
         env:
           GOTOOLCHAIN: auto  # setup-envtest may need a newer Go
         run: |

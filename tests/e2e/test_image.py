@@ -56,6 +56,7 @@ def test_image_of_a_new_project_runs_with_the_vendored_wheel(tmp_path, capfd):
     assert origin.endswith(f"/_vendor/{wheel_name()}")
 
 
+@pytest.mark.exhaustive
 def test_readme_of_a_new_project_installs_its_test_dependencies(tmp_path):
     opkit(tmp_path, "init", "shop", "--plain")
     run(tmp_path, sys.executable, "-m", "venv", "venv")
@@ -78,6 +79,7 @@ def test_readme_of_a_new_project_installs_its_test_dependencies(tmp_path):
     ],
     ids=["requirements", "pyproject", "dynamic", "only options"],
 )
+@pytest.mark.exhaustive
 def test_image_of_an_existing_project_uses_the_vendored_wheel(tmp_path, capfd, files):
     project = tmp_path / "project"
     for name, text in {**files, "handlers.py": (MINIMAL / "handlers.py").read_text()}.items():
@@ -88,6 +90,7 @@ def test_image_of_an_existing_project_uses_the_vendored_wheel(tmp_path, capfd, f
 
 
 @pytest.mark.parametrize("wheel", [f"_vendor/{wheel_name()}", f"../{wheel_name()}"], ids=["inside", "outside"])
+@pytest.mark.exhaustive
 def test_image_of_a_uv_project_has_its_local_packages_and_needs_a_current_lock(tmp_path, capfd, wheel):
     """opkit is locked as a wheel inside the project, or as one that the image build can't reach."""
     project = tmp_path / "project"
@@ -126,6 +129,7 @@ OLD_KOPF = "kopf==1.37.2"
     ],
     ids=["requirements", "pyproject", "hashes"],
 )
+@pytest.mark.exhaustive
 def test_an_old_kopf_pin_fails_the_build(tmp_path, capfd, files):
     project = tmp_path / "project"
     project.mkdir()
@@ -140,6 +144,7 @@ def test_an_old_kopf_pin_fails_the_build(tmp_path, capfd, files):
     assert re.search(r"opkit-k8s\S* \S+ (depends on|has requirement) kopf", capfd.readouterr().out)
 
 
+@pytest.mark.exhaustive
 def test_image_installs_opkit_from_a_git_url(tmp_path, capfd):
     """An opkit installed from Git must build a wheel with the same files as this one."""
     if shutil.which("git") is None:

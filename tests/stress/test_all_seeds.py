@@ -3,6 +3,7 @@
 import pytest
 
 from tests.integration import test_database_sample as database
+from tests.support.sizes import exhaustive
 from tests.unit.leaderelection import test_randomized as leases
 from tests.unit.leaderelection.operators import test_cold as partial_cache
 from tests.unit.leaderelection.operators import test_randomized as election
@@ -16,10 +17,14 @@ from tests.unit.testing import test_invariants as runtime
 from tests.unit.testing import test_random_faults as one_replica
 from tests.unit.workqueue.backends import test_randomized as shared_queue
 
+# The share of the invariants' further seeds that fits into `.ci/run full`.
+SHARE_IN_FULL_RUN = 0.25
+
 
 def invariant_seeds(total, *, in_unit_tier):
-    """Return `total` seeds. `.ci/run full` leaves out those that its unit tier has already run."""
-    return [pytest.param(seed, marks=pytest.mark.exhaustive if seed < in_unit_tier else ()) for seed in range(total)]
+    """Return `total` seeds. `.ci/run full` continues after those that its unit tier has already run."""
+    further = round((total - in_unit_tier) * SHARE_IN_FULL_RUN)
+    return exhaustive(range(total), keep=slice(in_unit_tier, in_unit_tier + further))
 
 
 @pytest.mark.exhaustive

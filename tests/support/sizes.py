@@ -25,3 +25,8 @@ def cases(full):
 def seeds(full):
     """Return the seeds for this run. No two values of OPKIT_TEST_SEED share one."""
     return range(SEED * full, SEED * full + cases(full))
+
+
+def exhaustive(values, *, keep):
+    """Return the values as cases of a test, of which `.ci/run full` runs only the slice `keep`."""
+    return [pytest.param(value, marks=() if value in values[keep] else pytest.mark.exhaustive) for value in values]

@@ -4,7 +4,7 @@ import pytest
 
 from opkit._cli.manifests.breaking import breaking_changes
 from tests.support.client import GROUP, JSON_PATCH, eventually, unique
-from tests.support.sizes import seeds
+from tests.support.sizes import exhaustive, seeds
 
 from . import definitions
 from .conftest import Collection
@@ -15,7 +15,7 @@ pytestmark = pytest.mark.rule("18.7")
 
 @pytest.mark.kube_version(">=1.30")
 @pytest.mark.parametrize("version", ["v1", "v2"], ids=["same version", "new storage version"])
-@pytest.mark.parametrize("seed", seeds(8))
+@pytest.mark.parametrize("seed", exhaustive(seeds(8), keep=slice(2)))
 @pytest.mark.full(keep=1)
 def test_harmful_change_of_a_random_model_is_reported(api, namespace, seed, version):
     outcomes = Upgrade(api, namespace, f"{seed} {version}", 60, version=version).run().values()

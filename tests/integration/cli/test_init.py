@@ -15,6 +15,7 @@ import pytest
 
 from opkit._cli.manifests.wheel import build_wheel, wheel_name
 from tests.integration.cli.test_dev import Developing
+from tests.support.sizes import exhaustive
 
 
 def run(folder, *command):
@@ -84,7 +85,10 @@ def test_project_runs_with_opkit_dev_without_options(project):
 
 @pytest.mark.full
 @pytest.mark.parametrize("options", [(), ("--plain",)], ids=["typed", "plain"])
-@pytest.mark.parametrize("kind", ["Cluster", "None", "Any", "Dict", "Pytest", "Role", "OpenTelemetryCollectorConfig"])
+@pytest.mark.parametrize(
+    "kind",
+    exhaustive(["Cluster", "None", "Any", "Dict", "Pytest", "Role", "OpenTelemetryCollectorConfig"], keep=slice(1)),
+)
 def test_project_with_an_awkward_kind_passes_its_tests(tmp_path, kind, options):
     run(tmp_path, "opkit", "init", "project", "--kind", kind, *options)
     assert "4 passed" in run(tmp_path / "project", "pytest", "-q", "-p", "no:cacheprovider", "-p", "no:asyncio")
