@@ -23,7 +23,7 @@ SHARE_IN_FULL_RUN = 0.25
 
 def invariant_seeds(total, *, in_unit_tier):
     """Return `total` seeds. `.ci/run full` continues after those that its unit tier has already run."""
-    further = round((total - in_unit_tier) * SHARE_IN_FULL_RUN)
+    further = max(1, round((total - in_unit_tier) * SHARE_IN_FULL_RUN))
     return exhaustive(range(total), keep=slice(in_unit_tier, in_unit_tier + further))
 
 
@@ -82,41 +82,41 @@ def test_runtime_guarantees(seed):
     runtime.test_invariants_hold(seed)
 
 
-@pytest.mark.parametrize("seed", invariant_seeds(120, in_unit_tier=80))
+@pytest.mark.parametrize("seed", invariant_seeds(120, in_unit_tier=len(invariants.SEEDS)))
 @pytest.mark.parametrize("defaults", DEFAULTS)
 def test_invariants(seed, defaults, caplog):
     invariants.test_no_scenario_breaks_an_invariant(seed, defaults, caplog)
 
 
-@pytest.mark.parametrize("seed", invariant_seeds(80, in_unit_tier=60))
+@pytest.mark.parametrize("seed", invariant_seeds(80, in_unit_tier=len(features.SEEDS)))
 @pytest.mark.parametrize("defaults", DEFAULTS)
 def test_features(seed, defaults, caplog):
     features.test_no_scenario_loses_or_leaks_a_resource(seed, defaults, caplog)
 
 
-@pytest.mark.parametrize("seed", invariant_seeds(300, in_unit_tier=80))
+@pytest.mark.parametrize("seed", invariant_seeds(300, in_unit_tier=len(restores.SEEDS)))
 def test_restores(seed, caplog):
     restores.test_ownership_survives_restores_and_reinstallations(seed, None, caplog)
 
 
-@pytest.mark.parametrize("seed", invariant_seeds(150, in_unit_tier=80))
+@pytest.mark.parametrize("seed", invariant_seeds(150, in_unit_tier=len(restores.SEEDS)))
 def test_restores_and_clones(seed, caplog):
     restores.test_ownership_survives_restores_and_reinstallations(seed, "0.4", caplog)
 
 
-@pytest.mark.parametrize("seed", invariant_seeds(160, in_unit_tier=80))
+@pytest.mark.parametrize("seed", invariant_seeds(160, in_unit_tier=len(restores.SEEDS)))
 @pytest.mark.parametrize("defaults", DEFAULTS)
 def test_restored_buckets(seed, defaults, caplog):
     restores.test_only_its_owner_deletes_a_bucket_despite_lost_records_and_failed_lists(seed, defaults, caplog)
 
 
-@pytest.mark.parametrize("seed", invariant_seeds(240, in_unit_tier=48))
+@pytest.mark.parametrize("seed", invariant_seeds(240, in_unit_tier=len(second_client.SEEDS)))
 @pytest.mark.parametrize("defaults", DEFAULTS)
 def test_second_client(seed, defaults, caplog):
     second_client.test_no_write_undoes_another_clients_change(seed, defaults, caplog)
 
 
-@pytest.mark.parametrize("seed", invariant_seeds(150, in_unit_tier=16))
+@pytest.mark.parametrize("seed", invariant_seeds(150, in_unit_tier=len(two_teams.SEEDS)))
 @pytest.mark.parametrize("defaults", DEFAULTS)
 def test_two_teams(event_injector, seed, defaults, caplog):
     two_teams.test_a_neighbor_changes_nothing_for_a_team(event_injector, seed, defaults, caplog)

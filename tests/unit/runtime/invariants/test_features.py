@@ -9,10 +9,12 @@ from tests.support.sizes import seeds
 from tests.unit.runtime.invariants.feature_scenario import FeatureScenario, FeatureWorld
 from tests.unit.runtime.invariants.world import DEFAULTS
 
+SEEDS = seeds(60)
+
 
 @pytest.mark.rule("6.14", "6.16", "7.30", "13.23", "13.24", "13.25", "13.27", "13.29", "13.30")
 @pytest.mark.rule("24.2", "24.3", "24.4", "24.5", "24.6", "24.8")
-@pytest.mark.parametrize("seed", seeds(60))
+@pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("defaults", DEFAULTS)
 @pytest.mark.full(keep=2)
 def test_no_scenario_loses_or_leaks_a_resource(seed, defaults, caplog):

@@ -9,9 +9,11 @@ from tests.support.sizes import seeds
 from tests.unit.runtime.invariants.scenario import Scenario
 from tests.unit.runtime.invariants.world import DEFAULTS, World
 
+SEEDS = seeds(80)
+
 
 @pytest.mark.rule("1.2", "1.17", "5.11", "7.28", "13.15", "13.21")
-@pytest.mark.parametrize("seed", seeds(80))
+@pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("defaults", DEFAULTS)
 @pytest.mark.full(keep=2)
 def test_no_scenario_breaks_an_invariant(seed, defaults, caplog):

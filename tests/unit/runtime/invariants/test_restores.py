@@ -11,6 +11,8 @@ from tests.unit.runtime.invariants.restore_scenario import RestoreScenario
 from tests.unit.runtime.invariants.restore_world import RestoreWorld
 from tests.unit.runtime.invariants.world import DEFAULTS
 
+SEEDS = seeds(80)
+
 
 def fail_on_violation(oracle, seed):
     if oracle.violations:
@@ -18,7 +20,7 @@ def fail_on_violation(oracle, seed):
 
 
 @pytest.mark.rule("7.30", "7.32", "13.15", "13.27", "24.9", "24.10", "24.11")
-@pytest.mark.parametrize("seed", seeds(80))
+@pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("defaults", DEFAULTS)
 @pytest.mark.full(keep=2)
 def test_ownership_survives_restores_and_reinstallations(seed, defaults, caplog):
@@ -29,7 +31,7 @@ def test_ownership_survives_restores_and_reinstallations(seed, defaults, caplog)
 
 
 @pytest.mark.rule("24.9", "24.10", "24.11")
-@pytest.mark.parametrize("seed", seeds(80))
+@pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("defaults", DEFAULTS)
 @pytest.mark.full(keep=2)
 def test_only_its_owner_deletes_a_bucket_despite_lost_records_and_failed_lists(seed, defaults, caplog):

@@ -9,9 +9,11 @@ from tests.support.sizes import seeds
 from tests.unit.runtime.invariants.second_client_scenario import SecondClientScenario, SecondClientWorld
 from tests.unit.runtime.invariants.world import DEFAULTS
 
+SEEDS = seeds(48)
+
 
 @pytest.mark.rule("7.3", "7.28", "7.34", "8.9", "18.5", "18.8")
-@pytest.mark.parametrize("seed", seeds(48))
+@pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("defaults", DEFAULTS)
 @pytest.mark.full(keep=3)
 def test_no_write_undoes_another_clients_change(seed, defaults, caplog):

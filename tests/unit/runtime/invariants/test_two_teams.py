@@ -13,6 +13,8 @@ import opkit
 from tests.support.sizes import seeds
 from tests.unit.runtime.invariants.world import DEFAULTS
 
+SEEDS = seeds(16)
+
 BUCKETS, CONFIGS = "buckets.v1.example.com", "configs.v1.example.com"
 TEAM, NEIGHBOR, PLATFORM = "team", "neighbor", "platform"
 NAMES = ["red", "blue"]  # for all kinds, in all namespaces
@@ -155,7 +157,7 @@ def play(event_injector, seed, defaults, *, has_neighbor):
 
 
 @pytest.mark.rule("13.5", "13.33")
-@pytest.mark.parametrize("seed", seeds(16))
+@pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("defaults", DEFAULTS)
 @pytest.mark.full(keep=2)
 def test_a_neighbor_changes_nothing_for_a_team(event_injector, seed, defaults, caplog):
