@@ -58,6 +58,7 @@ jobs:
       # .ci/run replaces HOME, so the caches are elsewhere.
       OPKIT_TEST_CACHE: /var/cache/opkit/programs
       PIP_CACHE_DIR: /var/cache/opkit/pip
+      UV_CACHE_DIR: /var/cache/opkit/uv
     steps:
       - uses: actions/checkout@v5
         with:
