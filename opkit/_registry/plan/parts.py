@@ -27,7 +27,7 @@ class Handler:
     Describe a user's function and the arguments that it requests.
 
     `arguments` are the built-in arguments in its signature. `object_argument` is the parameter that receives the object
-    under a custom name. `clients` pairs parameters with their client library (`"kubernetes"` or `"pykube"`).
+    under a custom name. `clients` pairs parameters with their client library, such as `"pykube"`.
     """
 
     function: Callable[..., Any]
