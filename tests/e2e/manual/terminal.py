@@ -33,6 +33,7 @@ class Terminal:
             "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}",
             "KUBECONFIG": os.devnull,
             "XDG_RUNTIME_DIR": private,
+            "TMPDIR": private,  # otherwise it also finds the operators of other tests, in /tmp
             "KUBECACHEDIR": private,
             "PYTHONUNBUFFERED": "1",
             "PYTHONDONTWRITEBYTECODE": "1",  # a file can be replaced within a second
