@@ -10,7 +10,7 @@ import opkit
 from opkit.testing import FakeEventInjector
 from opkit.testing._connection import ProcessConnection
 from tests.support import ROOT
-from tests.support.sizes import IS_FULL, SEED
+from tests.support.sizes import IS_FULL, SEED, exhaustive
 
 FAULTS = ["error", "lost response", "kill before", "kill after"]
 CHILDREN = ["secrets", "services", "statefulsets", "poddisruptionbudgets", "jobs"]
@@ -85,7 +85,7 @@ class Scenario:
 
 
 @pytest.mark.parametrize("seed", [SEED + 1])
-@pytest.mark.parametrize("fault", FAULTS)
+@pytest.mark.parametrize("fault", exhaustive(FAULTS, keep=slice(2)))
 @pytest.mark.full(keep=1)
 def test_no_failed_request_loses_or_duplicates_anything(fault, seed, monkeypatch):
     send = ProcessConnection._request

@@ -13,8 +13,11 @@ from opkit._kubemodel.types import kind_type, named
 from tests.integration.behaviour import builtin_bodies
 from tests.integration.behaviour.builtin_bodies import path_of
 from tests.support.client import unique
+from tests.support.sizes import exhaustive
 
 pytestmark = pytest.mark.kube_version("==1.37")
+
+BODIES = exhaustive(builtin_bodies.ALL, keep=slice(None, None, 3))
 
 ODD = {
     "string": ["a", "Bad Value!", "a/b", "x" * 300],
@@ -118,13 +121,13 @@ def compare(body, send):
     assert not different, "\n".join(f"{name}: {found}" for name, found in different.items())
 
 
-@pytest.mark.parametrize("body", builtin_bodies.ALL, ids=lambda body: body["kind"])
+@pytest.mark.parametrize("body", BODIES, ids=lambda body: body["kind"])
 def test_create_matches_the_real_server(embedded, newest, body):
     path = path_of(body)
     compare(body, lambda changed: [api.post(path, changed, dryRun="All") for api in (embedded, newest)])
 
 
-@pytest.mark.parametrize("body", builtin_bodies.ALL, ids=lambda body: body["kind"])
+@pytest.mark.parametrize("body", BODIES, ids=lambda body: body["kind"])
 def test_replace_matches_the_real_server(embedded, newest, body):
     path, name = path_of(body), unique("mutated")
     body = {**body, "metadata": {"name": name}}
