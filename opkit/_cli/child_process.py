@@ -32,7 +32,12 @@ class ChildProcess:
 
     @classmethod
     async def start(
-        cls, command: Sequence[str], variables: Callable[[int], dict[str, str]], pass_fds: Sequence[int] = ()
+        cls,
+        command: Sequence[str],
+        variables: Callable[[int], dict[str, str]],
+        pass_fds: Sequence[int] = (),
+        *,
+        shares_stdin: bool = False,
     ) -> ChildProcess:
         """
         Start a child process that shares a socket pair with this process.
@@ -45,7 +50,7 @@ class ChildProcess:
             try:
                 process = await asyncio.create_subprocess_exec(
                     *command,
-                    stdin=asyncio.subprocess.DEVNULL,
+                    stdin=None if shares_stdin else asyncio.subprocess.DEVNULL,
                     env={**os.environ, **variables(theirs.fileno())},
                     pass_fds=(theirs.fileno(), *pass_fds),
                     # Only the parent should receive the terminal's signals.

@@ -6,7 +6,7 @@ import contextvars
 import os
 import sys
 import traceback
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from types import FrameType
 
 from opkit._registry.loader.errors import LIBRARIES, OURS
@@ -32,6 +32,19 @@ def caller(preferred: Collection[str] = ()) -> str:
     return location(*found[0]) if found else ""
 
 
+def user_line(frames: Iterable[FrameType]) -> str:
+    """Return the first frame of user code as `function (file:line)`, or ""."""
+    for frame in frames:
+        if is_user_code(frame.f_code.co_filename):
+            return f"{frame.f_code.co_name} ({location(frame.f_code.co_filename, frame.f_lineno)})"
+    return ""
+
+
+def module_of(frame: FrameType) -> str:
+    """Return the name of the module whose code a frame executes."""
+    return str(frame.f_globals.get("__name__", ""))
+
+
 def location(file: str, line: int) -> str:
     """Format a source location as `file:line`, without the directory."""
     return f"{os.path.basename(file)}:{line}"
@@ -44,6 +57,11 @@ def _lines(frame: FrameType | None) -> list[tuple[str, int]]:
             break  # the rest is the test that runs the event loop
         lines.append((one.f_code.co_filename, line))
     return lines
+
+
+def is_library_code(file: str) -> bool:
+    """Return whether a source file belongs to the standard library or to an installed package other than opkit."""
+    return not file.startswith(OURS) and (file.startswith(LIBRARIES) or "site-packages" in file)
 
 
 def is_user_code(file: str) -> bool:

@@ -41,6 +41,8 @@ class Checkable(Replayable, Protocol):
 
     def settle(self, within: float, *, allow_requeues: bool) -> None: ...
 
+    def _add_hints(self, error: BaseException) -> None: ...
+
     def _for_replay(self, *, collect_garbage: bool) -> Checkable: ...
 
     def _is_busy(self, ignoring: frozenset[Trigger]) -> bool: ...
@@ -90,6 +92,17 @@ def _versions(store: ClusterStore) -> dict[str, int]:
     return {record.uid: 0 if kind.key in EVENT_KINDS else record.version for kind, record in store.all_records()}
 
 
+@contextlib.contextmanager
+def _replaying(op: Checkable) -> Iterator[None]:
+    """Let a block execute the handler modules again, and say so if that may have made it fail."""
+    with op._code.preserving_modules():
+        try:
+            yield
+        except (AssertionError, ValueError) as error:
+            op._add_hints(error)
+            raise
+
+
 def check_converges(op: Checkable, ignore: Collection[str]) -> None:
     """Replay the test with kills, and raise `AssertionError` unless each replay reaches the current state."""
     ignore = [ignore] if isinstance(ignore, str) else ignore
@@ -97,7 +110,7 @@ def check_converges(op: Checkable, ignore: Collection[str]) -> None:
     read_state = functools.partial(state, ignore=ignore, seen_paths=seen_paths)
     wanted = read_state(op)
     try:
-        with op._code.preserving_modules():
+        with _replaying(op):
             check(op.history, wanted, lambda: op._for_replay(collect_garbage=op._collect_garbage), read_state)
     except AssertionError as error:
         for sentence in describe_unused(ignore, seen_paths):  # a misspelled path may be the cause
@@ -120,7 +133,7 @@ def check_schema(op: Checkable, example: Manifests, ignore: Collection[str], all
             assert isinstance(injector, Harness)
             yield injector, functools.partial(_run_until_activity, injector)
 
-    with op._code.preserving_modules():
+    with _replaying(op):
         return run_check(replay, example, ignore, allow, limit)
 
 

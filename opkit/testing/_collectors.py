@@ -18,6 +18,8 @@ import weakref
 from collections.abc import Iterator
 from typing import Any
 
+from opkit.testing._load_once import is_loaded_once
+
 current_process: contextvars.ContextVar[object | None] = contextvars.ContextVar("opkit_test_process", default=None)
 
 # The simulated process that created each collector after its modules were imported.
@@ -131,10 +133,12 @@ def _importer() -> dict[str, Any] | None:
     for frame, _ in traceback.walk_stack(None):
         if frame.f_code.co_name == "<module>":
             return frame.f_globals
-        if frame.f_globals.get("__name__") == "opkit.testing._virtual_time":
+        if frame.f_globals.get("__name__") in ("opkit.testing._virtual_time", "opkit.testing._jobs"):
             break  # the rest of the stack is the test session
     return None
 
 
 def _is_unloaded(scope: dict[str, Any] | None) -> bool:
-    return scope is not None and getattr(sys.modules.get(scope.get("__name__", "")), "__dict__", None) is not scope
+    if scope is None or is_loaded_once(scope):
+        return False
+    return getattr(sys.modules.get(scope.get("__name__", "")), "__dict__", None) is not scope

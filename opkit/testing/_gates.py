@@ -10,6 +10,7 @@ from opkit._registry.plan.parts import Handler
 from opkit._runtime.handlers.invoker import Invoker
 from opkit._runtime.handlers.run import Run, Source
 from opkit.testing._callers import current_handler
+from opkit.testing._virtual_time import VirtualLoop
 
 T = TypeVar("T")
 
@@ -33,17 +34,18 @@ class Gate:
 class Gates(dict[str, Gate]):
     """Map the name of each handler that a test has paused to the `Gate` that blocks its next call."""
 
-    def invoker(self, hosted: Hosted, *args: Any) -> Invoker:
+    def invoker(self, loop: VirtualLoop, hosted: Hosted, *args: Any) -> Invoker:
         """
         Return the object that calls the operator's handlers, extended to wait first if the test has paused the handler.
         """
-        return _GatedInvoker(self, hosted, *args)
+        return _GatedInvoker(self, loop, hosted, *args)
 
 
 class _GatedInvoker(Invoker):
-    def __init__(self, gates: Gates, hosted: Hosted, *args: Any) -> None:
+    def __init__(self, gates: Gates, loop: VirtualLoop, hosted: Hosted, *args: Any) -> None:
         super().__init__(*args)
         self._gates = gates
+        self._loop = loop
         self._hosted = hosted
 
     async def call(self, handler: Handler, source: Source, timeout: float | None = None) -> Any:
@@ -56,7 +58,8 @@ class _GatedInvoker(Invoker):
         previous = current_handler.get()
         current_handler.set(handler)
         try:
-            return await super().call(handler, source, timeout)
+            with self._loop.calling_handler():
+                return await super().call(handler, source, timeout)
         finally:
             current_handler.set(previous)  # a token would be invalid if an abandoned call is garbage-collected
 
@@ -64,5 +67,6 @@ class _GatedInvoker(Invoker):
         # kopf's ID of a field handler is `function/field`.
         if (gate := self._gates.pop(name, None) or self._gates.pop(name.partition("/")[0], None)) is not None:
             await gate.wait()
-        result: T = await self._hosted(call)
+        with self._loop.calling_handler():
+            result: T = await self._hosted(call)
         return result

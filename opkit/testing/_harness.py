@@ -18,17 +18,20 @@ from opkit._core.api import namespace_patterns
 from opkit._core.config.settings import Settings
 from opkit._registry.plan.simulated_webhooks import registration
 from opkit.errors import OpkitError
+from opkit.testing import _hints
 from opkit.testing._convergence import History
 from opkit.testing._crds import define
 from opkit.testing._failures import verify
 from opkit.testing._guesses import named_resources
 from opkit.testing._hooks import MethodCall
+from opkit.testing._load_once import ModuleNames
 from opkit.testing._observations import Records
 from opkit.testing._process import Process
 from opkit.testing._recorder import Recorder
-from opkit.testing._sockets import explained
+from opkit.testing._sleep import no_real_sleep
+from opkit.testing._sockets import LoopWithoutSockets, explained
 from opkit.testing._sources import HandlerModules, Handlers, Paths, locate
-from opkit.testing._virtual_time import VirtualLoop, in_handler_thread, no_real_sleep
+from opkit.testing._virtual_time import VirtualLoop
 from opkit.testing._wall_clock import START
 from opkit.testing._webhooks import WebhookControls, WebhookTransport
 
@@ -67,6 +70,9 @@ class Harness(Records, abc.ABC):
         production_pruning: bool,
         production_rbac: bool,
         installation: str | None,
+        real_io: bool,
+        real_timeout: float | None,
+        load_once: ModuleNames,
         now: Callable[[], float],
     ) -> None:
         self.seed = seed
@@ -79,6 +85,8 @@ class Harness(Records, abc.ABC):
         self._collect_garbage = collect_garbage
         self._production_pruning = production_pruning
         self._initial_installation = installation
+        self._real_io = real_io
+        self._real_timeout = real_timeout
         self._now = now
         self._loops: list[VirtualLoop] = []
         self._task_errors: list[BaseException] = []
@@ -88,9 +96,13 @@ class Harness(Records, abc.ABC):
         self._remote_hosts: set[str] = set()
         """The addresses beyond loopback to which handlers have connected."""
         self._random = random.Random(seed)
-        self._code = handlers if isinstance(handlers, HandlerModules) else HandlerModules.of(handlers, start=start)
+        if not isinstance(handlers, HandlerModules):
+            handlers = HandlerModules.of(handlers, start=start, load_once=load_once)
+        self._code = handlers
         self._owns_code = True
         with self._releasing_on_error():
+            if real_timeout is not None and not (isinstance(real_timeout, int | float) and real_timeout > 0):
+                raise ValueError(f"real_timeout must be a positive number of seconds, such as 60, not {real_timeout!r}")
             self._crds = locate(crds)
             store = ClusterStore(self._wall, self._random, collect_garbage=collect_garbage)
             self._plan = self._code.registry.compile(self._settings)
@@ -171,7 +183,7 @@ class Harness(Records, abc.ABC):
             self._run_until_done(exchange)
             return
         # The test acts from inside a handler, for example in a mock's side effect.
-        if not in_handler_thread():
+        if not process.loop.can_wait():
             raise RuntimeError(
                 "this request needs a webhook, which can't run while an async handler blocks the event loop: call "
                 "the method through `await asyncio.to_thread(...)`, or in a `with op.webhooks.bypassed():` block"
@@ -205,7 +217,13 @@ class Harness(Records, abc.ABC):
 
     def _new_loop(self, seed: int) -> VirtualLoop:
         """Create a virtual-time event loop whose unhandled errors fail the test. It is closed when the test ends."""
-        loop = VirtualLoop(seed)
+        loop: VirtualLoop
+        if self._real_io:
+            from opkit.testing._real_io.loop import RealIOLoop
+
+            loop = RealIOLoop(seed, self._real_timeout, self._remote_hosts)
+        else:
+            loop = LoopWithoutSockets(seed, self._real_timeout)
         loop.set_exception_handler(self._on_loop_error)
         self._loops.append(loop)
         return loop
@@ -240,10 +258,10 @@ class Harness(Records, abc.ABC):
         verify([*unraised, *self._take_errors()], leftovers)
 
     def _release(self) -> None:
+        if self._owns_code:
+            self._code.close(restores_loaded=not self._real_io)
         for loop in self._loops:
             loop.close()
-        if self._owns_code:
-            self._code.close()
 
     @contextlib.contextmanager
     def _releasing_on_error(self) -> Iterator[None]:
@@ -264,16 +282,27 @@ class Harness(Records, abc.ABC):
         with (
             self._code.clock.following(self._handlers_wall),
             no_real_sleep(*self._loops),
-            explained(lambda: any(loop.is_calling for loop in self._loops), self._remote_hosts),
+            explained(lambda: not self._real_io and any(loop.is_calling for loop in self._loops), self._remote_hosts),
             self._code.activated(self._running_process),
             self._kopf(),
         ):
             try:
                 yield
-            except OpkitError:  # such as `NotSettled`, which a denied request can cause
+            except OpkitError as error:  # such as `NotSettled`, which a denied request can cause
                 self._raise_denials()
+                self._add_hints(error)
                 raise
         self._raise_errors()
+
+    def _hints(self, error: BaseException | None) -> list[str]:
+        """Return advice about the options that may prevent a failure."""
+        errors = _hints.with_causes([error, *(call.error for call in self._recorder.calls)])
+        hints = _hints.about_loads(self._code.modules(), errors)
+        return hints if self._real_io else hints + _hints.about_io(self._loops, errors)
+
+    def _add_hints(self, error: BaseException) -> None:
+        if hints := [hint for hint in self._hints(error) if hint not in str(error)]:
+            error.args = ("\n  ".join([str(error), *hints]),)
 
     def _raise_denials(self) -> None:
         """Raise `MissingPermission` if RBAC has denied a request, in place of the errors that may follow from it."""
@@ -284,7 +313,11 @@ class Harness(Records, abc.ABC):
 
     def _raise_errors(self) -> None:
         self._raise_denials()
-        verify(self._take_errors(), ())
+        try:
+            verify(self._take_errors(), ())
+        except OpkitError as error:
+            self._add_hints(error)
+            raise
 
     def _take_errors(self) -> list[BaseException]:
         """

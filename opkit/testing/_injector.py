@@ -36,6 +36,7 @@ from opkit.testing._gates import Gate, Gates
 from opkit.testing._harness import STARTUP_TIMEOUT, Harness
 from opkit.testing._hooks import MethodCall
 from opkit.testing._interception import InterceptedConnection
+from opkit.testing._load_once import ModuleNames
 from opkit.testing._manifests import Manifests
 from opkit.testing._observations import Scheduled, describe_work, scheduled_in
 from opkit.testing._process import PERIODIC, RESYNCS, Process, copy_of
@@ -47,7 +48,7 @@ from opkit.testing._virtual_time import VirtualLoop
 @legacy_members
 class FakeEventInjector(Harness):
     """
-    Run one operator against a simulated API server in virtual time, without sockets or sleeping.
+    Run one operator against a simulated API server in virtual time.
 
     The test's writes reach the operator as watch events when `drain`, `advance` or `settle` is called. The
     `event_injector` fixture creates injectors and closes them; otherwise use a `with` block. Closing stops the operator
@@ -65,6 +66,9 @@ class FakeEventInjector(Harness):
     - `production_pruning`: whether `cluster.sync` allows for another operator with the default name, as in a cluster.
     - `production_rbac`: whether a request that the generated RBAC rules don't allow raises `MissingPermission`.
     - `installation`: the operator's value of `OPKIT_INSTALLATION`. It implies `production_pruning`.
+    - `real_io`: whether handlers can await sockets, subprocesses and other libraries' threads, in no virtual time.
+    - `real_timeout`: the real seconds after which such a wait, or a blocked thread, fails the test; 30 by default.
+    - `load_once`: the modules and packages that no restart or later test executes again, such as ORM tables.
 
     ```python
     def test_creates_a_deployment(event_injector):
@@ -89,6 +93,9 @@ class FakeEventInjector(Harness):
         production_pruning: bool = False,
         production_rbac: bool = False,
         installation: str | None = None,
+        real_io: bool = False,
+        real_timeout: float | None = None,
+        load_once: ModuleNames = (),
     ) -> None:
         self._process: Process | None = None
         self._gates = Gates()
@@ -106,6 +113,9 @@ class FakeEventInjector(Harness):
             production_pruning=production_pruning,
             production_rbac=production_rbac,
             installation=installation,
+            real_io=real_io,
+            real_timeout=real_timeout,
+            load_once=load_once,
             now=lambda: 0.0 if loop is None else loop.time(),
         )
         self._loop = loop = self._new_loop(seed)
@@ -192,6 +202,7 @@ class FakeEventInjector(Harness):
     def _start_again(self) -> None:
         self._recorder.note("restart", "a new process starts")
         if not self._closed:
+            self._current.exit()
             self._start_process(kept=self._hooks.on_restart())
 
     @recorded
@@ -209,6 +220,7 @@ class FakeEventInjector(Harness):
                 process.kill()
             else:
                 process.stop()
+                process.exit()
             if installation is not None:
                 self._current_installation = installation
             self._start_process()
@@ -219,7 +231,13 @@ class FakeEventInjector(Harness):
             self._start_process()
 
     def _start_process(self, kept: Collection[str] = ()) -> None:
+        before = self._code.own_globals() if self._real_io else {}
         self._code.restart(kept, self.store)
+        if before:
+            from opkit.testing._real_io.resources import disconnect
+
+            # Only now is it known which of the connections from the modules' import survive.
+            disconnect(before[key] for key in before.keys() - self._code.own_globals().keys())
         self._process = self._new_process()
 
     @recorded
@@ -479,6 +497,8 @@ class FakeEventInjector(Harness):
             production_pruning=self._production_pruning,
             production_rbac=self._authorizer is not None,
             installation=self._initial_installation,
+            real_io=self._real_io,
+            real_timeout=self._real_timeout,
         )
         injector._owns_code = False
         return injector

@@ -15,7 +15,7 @@ import ast
 import contextlib
 import sys
 import weakref
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from types import FunctionType, ModuleType
 from typing import Any, NamedTuple
 from unittest.mock import NonCallableMock
@@ -28,17 +28,26 @@ _ABSENT: Any = object()
 class _Patch(NamedTuple):
     original: Any
     replacement: Any
+    calling_module: str = ""
 
 
 _patches: weakref.WeakKeyDictionary[ModuleType, dict[str, _Patch]] = weakref.WeakKeyDictionary()
 
 
-def watch(modules: Iterable[ModuleType]) -> None:
+def watch(modules: Collection[ModuleType]) -> None:
     """Start recording monkeypatches in these modules, except in those that have a custom module class."""
     for module in modules:
         if type(module) is ModuleType:
             module.__class__ = _WatchedModule
             _patches[module] = _changed_constants(module)
+            _forget_assignments_by(module.__name__, modules)
+
+
+def _forget_assignments_by(calling_module: str, modules: Iterable[ModuleType]) -> None:
+    """Discard the patches of a module that a handler has imported lazily, and that was taken for a part of the test."""
+    for patches in (_patches.get(module, {}) for module in modules):
+        for name in [name for name, patch in patches.items() if patch.calling_module == calling_module]:
+            del patches[name]
 
 
 def patches_of(module: ModuleType) -> dict[str, Any]:
@@ -81,11 +90,12 @@ class _WatchedModule(ModuleType):
 
     def __setattr__(self, name: str, value: Any) -> None:
         # `monkeypatch`, `mock.patch` and a plain assignment share no hook, so only the calling frame tells who assigns.
-        if _is_test_assignment(calling_module=sys._getframe(1).f_globals.get("__name__", "")):
+        calling_module = sys._getframe(1).f_globals.get("__name__", "")
+        if _is_test_assignment(calling_module):
             earlier = _patches[self].pop(name, None)
             original = earlier.original if earlier else vars(self).get(name, _ABSENT)
             if value is not original:  # otherwise the test undoes its patch
-                _patches[self][name] = _Patch(original, value)
+                _patches[self][name] = _Patch(original, value, calling_module)
         super().__setattr__(name, value)
 
 

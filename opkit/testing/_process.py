@@ -31,7 +31,8 @@ from opkit.testing._connection import ProcessConnection
 from opkit.testing._failures import WebhookFailed
 from opkit.testing._gates import Gates
 from opkit.testing._recorder import KOPF, describe_call
-from opkit.testing._virtual_time import VirtualLoop, thread_sleep
+from opkit.testing._sleep import thread_sleep
+from opkit.testing._virtual_time import VirtualLoop
 from opkit.testing._webhooks import REFUSED
 
 if TYPE_CHECKING:
@@ -223,7 +224,7 @@ class Process:
         self._loop.fail(failure)
 
     def _make_invoker(self, pool: Pool, _clients: object) -> Invoker:
-        return self._gates.invoker(self._call_hosted, pool, self._client)
+        return self._gates.invoker(self._loop, self._call_hosted, pool, self._client)
 
     def _client(self, library: str) -> Any:
         """Return the test's substitute for an injected client, or else a real client of the simulated cluster."""
@@ -340,6 +341,7 @@ class Process:
         """Stop the process at once, so that not even its `finally` blocks run until `kill` is called."""
         self.cluster.cut()
         self._frozen = set(self._tasks()), self.suspend()
+        self._loop.end_process(self.context())
 
     def kill(self) -> None:
         """Kill the operator as with `kill -9`, so that no pending write is sent."""
@@ -350,6 +352,20 @@ class Process:
         # Do this first, so that cancelled tasks cannot write.
         self.cluster.cut()
         self._gates.clear()
+        self._end()
+
+    def exit(self) -> None:
+        """With real I/O, end the connections and tasks that a stopped operator has left, as a real exit does."""
+        if self._loop.has_real_io and self._frozen is None:
+            self.cluster.cut()
+            self._end()
+
+    def _end(self) -> None:
+        self._loop.end_process(self.context())
+        with self._loop.unwinding():
+            self._cancel_all_tasks()
+
+    def _cancel_all_tasks(self) -> None:
         if self.kopf is not None and (reactor := self.kopf._reactor) is not None:
             # Cancelled all at once, kopf's tasks would raise errors and leave coroutines unawaited.
             reactor.interrupt()
@@ -372,8 +388,9 @@ class Process:
 
     def leftovers(self) -> list[str]:
         """Return the names of the operator's and handlers' unfinished tasks."""
+        served = self.cluster.http_watches | self._webhook_calls
         return [
-            task.get_name() for task in self._tasks() if task not in self.cluster.http_watches | self._webhook_calls
+            task.get_name() for task in self._tasks() if task not in served and not self._loop.is_library_task(task)
         ]
 
     def _tasks(self) -> list[asyncio.Task[Any]]:

@@ -21,10 +21,11 @@ from opkit._registry.loader.errors import as_load_error
 from opkit._registry.loader.isolation import register_module, shadowing_modules, unregister_module
 from opkit._registry.loader.source_files import file_of
 from opkit._registry.registry import Registry
+from opkit.testing._load_once import LoadOnce
 from opkit.testing._patches import carry_over, patches_of, without_patches
 
 
-def run_again(modules: Mapping[str, ModuleType], kept: Collection[str] = ()) -> Registry:
+def run_again(modules: Mapping[str, ModuleType], kept: Collection[str], once: LoadOnce) -> Registry:
     """
     Execute the handler modules again, and return a registry of the handlers that they declare.
 
@@ -34,7 +35,7 @@ def run_again(modules: Mapping[str, ModuleType], kept: Collection[str] = ()) -> 
     modules = {name: module for name, module in modules.items() if file_of(module) is not None}
     for name, module in modules.items():
         unregister_module(name, module)
-    finder = _Finder(modules, kept)
+    finder = _Finder(modules, kept, once)
     sys.meta_path.insert(0, finder)
     try:
         with Registry().as_default() as registry, kopf_handlers.isolated(), kopf_handlers.collecting(registry):
@@ -76,7 +77,8 @@ class _Finder(MetaPathFinder):
     objects.
     """
 
-    def __init__(self, modules: Mapping[str, ModuleType], kept: Collection[str]) -> None:
+    def __init__(self, modules: Mapping[str, ModuleType], kept: Collection[str], once: LoadOnce) -> None:
+        self._once = once
         self._modules = modules
         self._kept = kept
 
@@ -88,7 +90,8 @@ class _Finder(MetaPathFinder):
         usual = PathFinder.find_spec(name, path)
         if usual is not None and usual.origin is not None and _is_other_file_with_same_name(usual.origin, file):
             return None  # the import refers to a file of the same name beside another handler file
-        return spec_from_file_location(name, file, loader=_Loader(name, file, module, self._kept))
+        loader = self._once.loader_for(name, file) or _Loader(name, file, module, self._kept)
+        return spec_from_file_location(name, file, loader=loader)
 
 
 def _is_other_file_with_same_name(one: str, other: str) -> bool:

@@ -1,12 +1,11 @@
 """
 Tell the author of a test what to mock when a handler uses the network.
 
-The virtual event loop has no sockets, so async I/O always fails. A blocking socket works, as for a fake on loopback.
+Without `real_io`, async I/O always fails. A blocking socket works, as for a fake on loopback.
 """
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import ipaddress
 import socket
@@ -15,6 +14,9 @@ from typing import Any, NoReturn
 
 from opkit.errors import OpkitError
 from opkit.testing._callers import caller
+from opkit.testing._virtual_time import VirtualLoop
+
+REAL_IO_REMEDY = "pass real_io=True or set the ini option opkit_real_io"
 
 _REMEDY = "mock the function or client that makes this call, as in mocker.patch('handlers.create_bucket')"
 
@@ -26,11 +28,11 @@ class RealSocket(OpkitError, NotImplementedError):
 def _refuse(action: str) -> NoReturn:
     raise RealSocket(
         f"{caller() or 'a handler'} tries to {action}, but the simulated operator has no network or subprocesses; "
-        f"{_REMEDY}, or run the operator against the embedded_cluster fixture"
+        f"{_REMEDY}, or {REAL_IO_REMEDY}"
     )
 
 
-class LoopWithoutSockets(asyncio.BaseEventLoop):
+class LoopWithoutSockets(VirtualLoop):
     """Raise `RealSocket` for all I/O, instead of asyncio's `NotImplementedError` without a message."""
 
     async def getaddrinfo(self, host: Any, port: Any, **options: Any) -> NoReturn:
@@ -49,6 +51,9 @@ class LoopWithoutSockets(asyncio.BaseEventLoop):
     async def _open_socket(self, *arguments: Any, **options: Any) -> NoReturn:
         _refuse("open a socket")
 
+    async def _open_pipe(self, *arguments: Any, **options: Any) -> NoReturn:
+        _refuse("open a pipe")
+
     async def _start_process(self, *arguments: Any, **options: Any) -> NoReturn:
         _refuse("start a subprocess")
 
@@ -57,6 +62,8 @@ class LoopWithoutSockets(asyncio.BaseEventLoop):
 
     create_server = create_unix_server = create_datagram_endpoint = _open_socket
     sock_accept = sock_recv = sock_recv_into = sock_sendall = sock_sendto = _open_socket
+    sock_recvfrom = sock_recvfrom_into = connect_accepted_socket = _open_socket
+    connect_read_pipe = connect_write_pipe = _open_pipe
     subprocess_exec = subprocess_shell = _start_process
     add_reader = add_writer = _watch_socket  # type: ignore[assignment]
 
@@ -73,8 +80,7 @@ def explained(is_handler: Callable[[], bool], remote: set[str]) -> Iterator[None
     def connect_socket(sock: socket.socket, address: Any) -> None:
         if not is_handler():
             return connect(sock, address)
-        if isinstance(address, tuple) and not _is_loopback(address[0]):
-            remote.add(_shown(address))
+        add_if_remote(address, remote)
         with _with_remedy(address):
             return connect(sock, address)
 
@@ -99,12 +105,18 @@ def _with_remedy(address: Any) -> Iterator[None]:
         raise
 
 
+def add_if_remote(address: Any, remote: set[str]) -> None:
+    """Add a socket address to `remote` if it is beyond loopback."""
+    if isinstance(address, tuple) and not _is_loopback(address[0]):
+        remote.add(_shown(address))
+
+
 def _shown(address: Any) -> str:
     return f"{address[0]}:{address[1]}" if isinstance(address, tuple) else str(address)
 
 
 def _is_loopback(host: Any) -> bool:
     try:
-        return ipaddress.ip_address(host).is_loopback
+        return ipaddress.ip_address(str(host).removeprefix("::ffff:")).is_loopback
     except ValueError:
         return host in ("", "localhost")

@@ -1,7 +1,8 @@
 """
 Load a test's handlers from files, directories, modules or a registry, and unload them afterwards.
 
-Modules that the test has already imported are reused and stay loaded. All others are executed for each test.
+Modules that the test has already imported are reused and stay loaded. All others are executed for each test, unless
+`load_once` names them.
 """
 
 from __future__ import annotations
@@ -28,6 +29,7 @@ from opkit._registry.registry import Registry
 from opkit.testing._collectors import Collectors
 from opkit.testing._libraries.destination import reading_during_import
 from opkit.testing._libraries.redirect import Redirect
+from opkit.testing._load_once import LoadOnce, ModuleNames, explaining_second_load
 from opkit.testing._patches import patches_of, replace_attributes, watch, without_patches
 from opkit.testing._rerun import run_again
 from opkit.testing._wall_clock import WallClock
@@ -54,7 +56,9 @@ class HandlerModules:
         collectors: Collectors | None = None,
         redirect: Redirect | None = None,
         clock: WallClock | None = None,
+        once: LoadOnce | None = None,
     ) -> None:
+        self._once = once or LoadOnce(())
         self.clock = clock or WallClock()
         self.redirect = redirect or Redirect()
         self._collectors = collectors or Collectors()
@@ -63,11 +67,17 @@ class HandlerModules:
         self._load = load
         # The modules' unpatched attributes from before the first restart.
         self._before: dict[ModuleType, dict[str, Any]] = {}
-        watch(self._modules().values())
+        modules = self.modules()
+        watch(modules.values())
+        self._once.remember(modules, registry)
 
     @classmethod
     def of(
-        cls, handlers: Handlers, beside: Sequence[Path] = (), start: datetime.datetime | None = None
+        cls,
+        handlers: Handlers,
+        beside: Sequence[Path] = (),
+        start: datetime.datetime | None = None,
+        load_once: ModuleNames = (),
     ) -> HandlerModules:
         """
         Load the handlers. A relative path is tried in `beside`, the calling file's directory and the working directory.
@@ -76,17 +86,20 @@ class HandlerModules:
         no handlers.
         """
         clock = WallClock(start)
+        once = LoadOnce(load_once)
         if isinstance(handlers, Registry):
             return cls(handlers, clock=clock)
         sources = [handlers] if isinstance(handlers, (str, os.PathLike, ModuleType)) else list(handlers)
-        folders, collectors, load = [*beside, *_folder_of_caller()], Collectors(), Load()
+        folders = [*beside, *_folder_of_caller()]
+        collectors = Collectors()
+        load = Load(once.loader_for)
         try:
-            with clock.following(), load.alone(), collectors.tracking():
+            with clock.following(), load.alone(), collectors.tracking(), once.active(), explaining_second_load():
                 wanted = [one for source in sources for one in _resolve_source(source, folders)]
                 # The handlers are not known yet, but the modules may already create clients.
                 redirect = Redirect(takes_all=any(map(_uses_kopf, wanted)))
                 with redirect.active():
-                    return cls._found(wanted, load, collectors, redirect, clock)
+                    return cls._found(wanted, load, collectors, redirect, clock, once)
         except BaseException:
             load.drop()
             collectors.undo()
@@ -100,6 +113,7 @@ class HandlerModules:
         collectors: Collectors,
         redirect: Redirect,
         clock: WallClock,
+        once: LoadOnce,
     ) -> HandlerModules:
         known = [_imported(one) for one in wanted]
         missing = [one for one, name in zip(wanted, known, strict=True) if name is None]
@@ -114,7 +128,7 @@ class HandlerModules:
             registry.add_mistake(mistake)
         if not registry.declarations and not registry.mistakes:
             raise no_handlers_error(missing)
-        return cls(registry, roots, load, collectors, redirect, clock)
+        return cls(registry, roots, load, collectors, redirect, clock, once)
 
     @property
     def folders(self) -> list[Path]:
@@ -123,14 +137,20 @@ class HandlerModules:
         located = [one for one in self.registry.declarations if not isinstance(one, KopfDeclaration) or one.place.line]
         folders = {Path(declaration.place.file).parent for declaration in located}
         # A script may only import its handlers from a package.
-        modules = self._modules()
+        modules = self.modules()
         scripts = {Path(file).parent for name in self._roots if name in modules and (file := file_of(modules[name]))}
         return [folder for folder in (*sorted(folders), *sorted(scripts - folders)) if folder.is_dir()]
 
     @property
     def has_imported_modules(self) -> bool:
         """Return whether the test has imported some of the modules itself, so that they outlast it."""
-        return self._load is not None and bool(self._modules().keys() - self._load.modules.keys())
+        return self._load is not None and bool(self.modules().keys() - self._load.modules.keys())
+
+    def own_globals(self) -> dict[int, Any]:
+        """Return the values of the modules' globals by `id`, except those that the test gets back when it ends."""
+        loaded = self._load.modules if self._load is not None else {}
+        modules = [module for name, module in self.modules().items() if name in loaded or module in self._before]
+        return {id(value): value for module in modules for value in vars(module).values()}
 
     def restart(self, kept: Collection[str] = (), store: ClusterStore | None = None) -> None:
         """
@@ -141,25 +161,27 @@ class HandlerModules:
         """
         self._collectors.restart()
         self.redirect.restart()
-        with self.clock.following(), self.activated(), reading_during_import(store):
-            modules = self._modules()
+        with self.clock.following(), self.activated(), reading_during_import(store), explaining_second_load():
+            modules = self.modules()
+            self._once.remember(modules, self.registry)
             if kept:
                 files = {declaration.place.file for declaration in self.registry.declarations}
                 declaring = {name for name, module in modules.items() if file_of(module) in files}
                 spared = reached(modules.keys() & set(kept) - declaring).keys() - declaring
                 modules = {name: module for name, module in modules.items() if name not in spared}
             watch(modules.values())
-            for module in modules.values():
-                self._before.setdefault(module, without_patches(module))
+            for name, module in modules.items():
+                if not self._once.covers(name):
+                    self._before.setdefault(module, without_patches(module))
             if modules:
-                self.registry = run_again(modules, kept)
+                self.registry = run_again(modules, kept, self._once)
 
     @contextlib.contextmanager
     def preserving_modules(self) -> Iterator[None]:
         """
         Save the handler modules' attributes, and restore them after a `with` block that may re-execute the modules.
         """
-        registry, before = self.registry, [(module, dict(vars(module))) for module in self._modules().values()]
+        registry, before = self.registry, [(module, dict(vars(module))) for module in self.modules().values()]
         try:
             with self._collectors.temporary(), self.redirect.temporary():
                 yield
@@ -176,21 +198,28 @@ class HandlerModules:
         Their own API clients use the simulated cluster, on behalf of the operator process that `process` returns.
         """
         modules = self._load.alone() if self._load is not None else contextlib.nullcontext()
-        with modules, self._collectors.tracking(), self.redirect.active(process):
+        with modules, self._collectors.tracking(), self.redirect.active(process), self._once.active():
             yield
 
-    def close(self) -> None:
-        """Unload the handler modules that were loaded for the test, and restore those that the test imported itself."""
+    def close(self, *, restores_loaded: bool = True) -> None:
+        """
+        Unload the handler modules that were loaded for the test, and restore those that the test imported itself.
+
+        Without `restores_loaded`, the former lose their globals from before a restart, such as a dead connection.
+        """
+        for module in self._load.modules.values() if self._load is not None and not restores_loaded else ():
+            self._before.pop(module, None)
         for module, own in self._before.items():
             replace_attributes(
                 module, {**own, **patches_of(module)}
             )  # the test's fixtures undo the remaining patches later
         self._before.clear()
         if self._load is not None:
+            self._once.remember(self._load.modules, self.registry)  # handlers may have imported more
             self._load.drop()
         self._collectors.undo()
 
-    def _modules(self) -> dict[str, ModuleType]:
+    def modules(self) -> dict[str, ModuleType]:
         """Return the handler modules and the user's modules that they have imported so far, including lazy imports."""
         if self._load is None:
             return {}

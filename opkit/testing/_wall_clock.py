@@ -12,7 +12,8 @@ import types
 import weakref
 from collections.abc import Callable, Iterator
 
-from opkit.testing._callers import is_user_code
+from opkit.testing._callers import is_library_code, is_user_code
+from opkit.testing._jobs import current_job
 
 START = datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC)
 """The default wall-clock time at which a test starts."""
@@ -78,6 +79,8 @@ class WallClock:
         earlier = self._readings[instant]
         if reader is not None and is_user_code(reader.f_code.co_filename):
             self._readings[instant] += 1
+        elif reader is not None and (job := current_job()) and is_library_code(reader.f_code.co_filename):
+            earlier += round(job.slept * 1e6)  # a library that sleeps until a deadline must reach it
         return (instant + earlier) * 1000
 
 

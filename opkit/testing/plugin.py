@@ -15,6 +15,9 @@ Provide opkit's pytest fixtures and options. Everything else is imported only wh
     opkit_crds = PATH ...       an ini option: CRD files and directories for all event_injector and replicas tests
     opkit_production_pruning    an ini option: if true, those tests prune children as in a cluster
     opkit_production_rbac       an ini option: if true, those tests fail on a request that the generated RBAC denies
+    opkit_real_io               an ini option: if true, their handlers can await sockets, subprocesses and threads
+    opkit_real_timeout          an ini option: the real seconds for which a handler may wait or block its thread
+    opkit_load_once = NAME ...  an ini option: the modules that no restart or later test executes again
 """
 
 from __future__ import annotations
@@ -92,6 +95,33 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         default=False,
         help="the default of production_rbac for the event_injector and replicas fixtures",
     )
+    parser.addini(
+        "opkit_real_io",
+        type="bool",
+        default=False,
+        help="the default of real_io for the event_injector and replicas fixtures",
+    )
+    # pytest's native TOML table rejects a number for a string option.
+    number: Any = "float" if pytest.version_tuple >= (8, 4) else "string"
+    parser.addini(
+        "opkit_real_timeout",
+        type=number,
+        default=None,
+        help="the default of real_timeout for the event_injector and replicas fixtures, in seconds",
+    )
+    parser.addini(
+        "opkit_load_once",
+        type="args",
+        help="modules and packages that the event_injector and replicas fixtures never execute again",
+    )
+
+
+def _real_timeout(config: pytest.Config) -> float | None:
+    try:
+        seconds = config.getini("opkit_real_timeout")
+        return None if seconds is None else float(seconds)
+    except (TypeError, ValueError) as error:
+        raise pytest.UsageError(f"opkit_real_timeout must be a number of seconds, such as 60: {error}") from None
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -223,6 +253,7 @@ def replicas(request: pytest.FixtureRequest) -> Iterator[Callable[..., ReplicaGr
 @contextlib.contextmanager
 def _factory(request: pytest.FixtureRequest, kind: Callable[..., T]) -> Iterator[Callable[..., T]]:
     """Yield a factory of `kind` objects that uses the test's directory and random seed, and the ini options."""
+    from opkit.testing._load_once import module_names
     from opkit.testing._sources import HandlerModules, locate
 
     callspec = getattr(request.node, "callspec", None)
@@ -234,8 +265,13 @@ def _factory(request: pytest.FixtureRequest, kind: Callable[..., T]) -> Iterator
         options.setdefault("seed", seed)
         options.setdefault("production_pruning", request.config.getini("opkit_production_pruning"))
         options.setdefault("production_rbac", request.config.getini("opkit_production_rbac"))
+        options.setdefault("real_io", request.config.getini("opkit_real_io"))
+        options.setdefault("real_timeout", _real_timeout(request.config))
+        load_once = module_names(options.pop("load_once", ())) | module_names(request.config.getini("opkit_load_once"))
         options["crds"] = [*locate(options.get("crds"), [request.path.parent]), *request.config.getini("opkit_crds")]
-        code = HandlerModules.of(handlers, beside=[request.path.parent], start=options.get("start"))
+        code = HandlerModules.of(
+            handlers, beside=[request.path.parent], start=options.get("start"), load_once=load_once
+        )
         one = kind(code, *args, **options)
         made.append(one)
         shown.append(one)
@@ -259,6 +295,9 @@ def pytest_runtest_makereport(
     report = yield
     for one in item.stash.get(_MADE, []) if report.failed else ():
         report.sections.append((f"opkit timeline (reproduce with --opkit-seed={one.seed})", one.timeline(_LAST)))
+        error = call.excinfo.value if call.excinfo is not None else None
+        if hints := [hint for hint in one._hints(error) if hint not in report.longreprtext]:
+            report.sections.append(("opkit hints", "\n".join(hints)))
     if call.when == "teardown" and _MADE in item.stash:
         del item.stash[_MADE]  # pytest keeps each item until the session ends
     return report

@@ -17,6 +17,7 @@ from typing import Any, Protocol, TypeVar
 
 from opkit._cli.child_process import ChildProcess
 from opkit._cli.reload.changes import FileWatcher
+from opkit._cli.reload.terminal import TerminalMode
 from opkit._cli.reload.worker import VARIABLE
 from opkit._core.api.body import Raw
 from opkit._registry.plan.printing import short_path
@@ -66,7 +67,8 @@ class OperatorProcess:
         def variables(link: int) -> dict[str, str]:
             return {VARIABLE: " ".join(map(str, (link, *descriptors)))}
 
-        return cls(await ChildProcess.start(command, variables, descriptors))
+        # `breakpoint()` reads the standard input.
+        return cls(await ChildProcess.start(command, variables, descriptors, shares_stdin=True))
 
     async def report(self) -> dict[str, Any] | None:
         """Wait for the operator process to report its source files and CRDs. Return `None` if it exits first."""
@@ -118,6 +120,7 @@ class Reloader:
         self._contents = contents
         self._manifest_files: Callable[[], Iterable[Path]] = tuple if contents is None else contents.files
         self._log = log
+        self._terminal = TerminalMode()
         self._report: dict[str, Any] | None = None
         """The CRDs and webhooks of the latest code; `None` while that code fails to load."""
         self._current: OperatorProcess | None = None
@@ -134,6 +137,7 @@ class Reloader:
                 await self._next.stop(0)
             if self._current is not None:
                 await self._current.stop(None)
+            self._terminal.restore()
 
     def kill(self) -> None:
         """Kill the running operator process, and its replacement if one is starting."""
@@ -186,6 +190,7 @@ class Reloader:
         """Stop the running operator process, and then allow its replacement to start working."""
         if self._current is not None:
             await self._current.stop()
+        self._terminal.restore()
         self._current, self._next = version, None
         self._files = set(map(Path, report["files"]))
         self._folders |= {file.parent for file in self._files}

@@ -63,7 +63,7 @@ def declared_by(modules: Collection[ModuleType]) -> Registry:
     """Return a registry of the handlers that these modules declared. For a reloaded module, the last import counts."""
     registry, files = Registry(), {file_of(module) for module in modules}
     everything = (*default_registry().declarations, *kopf_declarations())
-    declarations = [one for one in everything if _is_of(one, modules, files)]
+    declarations = [one for one in everything if is_declared_by(one, modules, files)]
     latest = {_statement(one): _code(one) for one in declarations}
     for one in declarations:
         if _code(one) is latest[_statement(one)]:
@@ -74,7 +74,8 @@ def declared_by(modules: Collection[ModuleType]) -> Registry:
     return registry
 
 
-def _is_of(declaration: Declaration, modules: Collection[ModuleType], files: Collection[str | None]) -> bool:
+def is_declared_by(declaration: Declaration, modules: Collection[ModuleType], files: Collection[str | None]) -> bool:
+    """Return whether a declaration comes from one of these modules, which have these files."""
     scope = getattr(inspect.unwrap(declaration.function), "__globals__", {})
     if scope.get("__file__") in files:  # exclude a dropped or renamed module of the same file
         return any(scope is vars(module) for module in modules)

@@ -11,7 +11,8 @@ import contextlib
 import importlib
 import os
 import sys
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from importlib.abc import Loader
 from pathlib import Path
 from types import ModuleType
 
@@ -24,7 +25,9 @@ _active: list[Load] = []
 class Load:
     """Track the user modules that were loaded together. They stay in `sys.modules` until `drop` is called."""
 
-    def __init__(self) -> None:
+    def __init__(self, loader_for: Callable[[str, str], Loader | None] = lambda name, file: None) -> None:
+        self.loader_for = loader_for
+        """A function that may return another loader than the usual one for a handler file."""
         self.modules: dict[str, ModuleType] = {}
         self._folders: list[Path] = []
         self._packages: set[str] = set()

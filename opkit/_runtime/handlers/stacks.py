@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import gc
+import inspect
 import linecache
 import os
 import sys
@@ -25,9 +27,12 @@ def frames_of_task(task: asyncio.Task[Any]) -> list[FrameType]:
     """Return the stack of a suspended task. `Task.get_stack` returns only its outermost frame."""
     frames = []
     awaited: Any = task.get_coro()
-    while (frame := getattr(awaited, "cr_frame", None)) is not None:
+    while (frame := getattr(awaited, "cr_frame", None) or getattr(awaited, "ag_frame", None)) is not None:
         frames.append(frame)
-        awaited = awaited.cr_await
+        awaited = awaited.ag_await if inspect.isasyncgen(awaited) else awaited.cr_await
+        if not inspect.iscoroutine(awaited):
+            # A step of an async generator has no attribute for that generator.
+            awaited = next(filter(inspect.isasyncgen, gc.get_referents(awaited)), awaited)
     return frames[::-1]
 
 

@@ -20,7 +20,7 @@ from opkit._core.timing.clock import time_of_day
 from opkit.testing._callers import caller
 from opkit.testing._developer import KUBECONFIG
 from opkit.testing._request_attributes import Attributes
-from opkit.testing._virtual_time import in_handler_thread
+from opkit.testing._virtual_time import VirtualLoop
 
 if TYPE_CHECKING:
     from opkit.testing._http.client import Connection
@@ -42,7 +42,7 @@ class Process(Protocol):
     def cluster(self) -> Connection: ...
 
     @property
-    def loop(self) -> asyncio.AbstractEventLoop: ...
+    def loop(self) -> VirtualLoop: ...
 
     def wait(self, coroutine: Coroutine[Any, Any, T]) -> T: ...
 
@@ -77,7 +77,7 @@ class Destination:
         request, process = messages.Request(method, url, headers, body), self.process()
         if process is None:
             return _during_import(request, self), bytes
-        if not in_handler_thread():
+        if not process.loop.can_wait():
             with _one_at_a_time:
                 return client.send_now(process.cluster, request), bytes
 

@@ -25,7 +25,8 @@ import yaml
 
 from opkit.testing._developer import KUBECONFIG
 from opkit.testing._libraries.destination import Destination, current_destination, destination_of, no_connections
-from opkit.testing._virtual_time import VirtualLoop, in_handler_thread
+from opkit.testing._sockets import LoopWithoutSockets
+from opkit.testing._virtual_time import VirtualLoop
 
 T = TypeVar("T")
 
@@ -166,12 +167,12 @@ class _Portal:
 
         destination = current_destination()
         process = destination.process() if destination is not None else None
-        return process.wait(blocking()) if process is not None and in_handler_thread() else _run_alone(blocking())
+        return process.wait(blocking()) if process is not None and process.loop.can_wait() else _run_alone(blocking())
 
 
 def _run_alone(coroutine: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine in a loop of its own, for a caller that blocks the operator's loop or runs before it."""
-    with contextlib.closing(VirtualLoop()) as loop:
+    with contextlib.closing(LoopWithoutSockets()) as loop:
         task = loop.create_task(coroutine)
         loop.run_until(_BLOCKING_TIMEOUT)
         if loop.errors:

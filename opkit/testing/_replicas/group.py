@@ -38,6 +38,7 @@ from opkit.errors import OpkitError
 from opkit.testing._failures import REQUEUE_HINT, NotSettled
 from opkit.testing._gates import Gates
 from opkit.testing._harness import STARTUP_TIMEOUT, Harness
+from opkit.testing._load_once import ModuleNames
 from opkit.testing._process import PERIODIC, RESYNCS, Process
 from opkit.testing._references import endpoint_of
 from opkit.testing._replicas.leases import Lease
@@ -263,6 +264,9 @@ class ReplicaGroup(Harness):
         production_pruning: bool = False,
         production_rbac: bool = False,
         installation: str | None = None,
+        real_io: bool = False,
+        real_timeout: float | None = None,
+        load_once: ModuleNames = (),
     ) -> None:
         self._timeline = timeline = Timeline()
         super().__init__(
@@ -277,6 +281,9 @@ class ReplicaGroup(Harness):
             production_pruning=production_pruning,
             production_rbac=production_rbac,
             installation=installation,
+            real_io=real_io,
+            real_timeout=real_timeout,
+            load_once=load_once,
             now=lambda: timeline.now,
         )
         self._webhook_calls = itertools.count()

@@ -259,7 +259,10 @@ class Replica:
 
         `installation` changes this replica's `OPKIT_INSTALLATION` from now on; an empty string unsets it.
         """
-        self.kill()
+        if self.is_running:
+            self.kill()
+        else:
+            self.process.exit()
         if installation is not None:
             self._installation = installation
         self._note("restarted")

@@ -147,6 +147,8 @@ class Attempt(Hooks):
 
     def _kill(self) -> None:
         self._killed.append(self._controls.kill())
+        if self._controls.real_io is not None:
+            self._controls.real_io.on_stall = self.end_killed  # it may hold a lock that has survived the restart
 
     def _restart_if_crashed(self) -> None:
         """Restart an operator whose startup has failed, as Kubernetes does."""

@@ -16,6 +16,7 @@ from opkit.testing._cluster_state import Key
 from opkit.testing._hooks import Hooks, MethodCall
 from opkit.testing._injector import FakeEventInjector
 from opkit.testing._process import RESYNCS, Process
+from opkit.testing._real_io.loop import RealIOLoop
 
 RECOVERY_TIME = 600.0
 """The virtual seconds that an operator gets to recover from a fault, unless it has scheduled a run for later."""
@@ -30,6 +31,7 @@ class Controls:
         self.plan = injector._plan
         self.recorder = injector._recorder
         self.loop = injector._loop
+        self.real_io = self.loop if isinstance(self.loop, RealIOLoop) else None
         self.code = injector._code
         self.guessed_crds = injector._guesses
         self.remote_hosts = injector._remote_hosts

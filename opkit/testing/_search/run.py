@@ -139,6 +139,23 @@ class Run:
         return any(tracer.current_method for tracer in self.tracers)
 
     @property
+    def has_used_real_service(self) -> bool:
+        """Return whether a handler has opened a connection or started a subprocess, with `real_io`."""
+        loops = [tracer.controls.real_io for tracer in self.tracers]
+        return any(loop.resources.has_used_service for loop in loops if loop is not None)
+
+    @property
+    def has_concurrent_real_work(self) -> bool:
+        """Return whether handlers have waited for several real things at once."""
+        loops = [tracer.controls.real_io for tracer in self.tracers]
+        return any(loop.has_overlapped for loop in loops if loop is not None)
+
+    @property
+    def remote_hosts(self) -> set[str]:
+        """Return the addresses beyond loopback to which handlers have connected with `real_io`."""
+        return {host for tracer in self.tracers if tracer.controls.real_io for host in tracer.controls.remote_hosts}
+
+    @property
     def recordings(self) -> list[Recording]:
         return [hooks.recording for hooks in self._hooks_of(RecordingHooks)]
 

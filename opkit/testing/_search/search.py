@@ -28,12 +28,16 @@ from opkit.testing._search.views import BaselineView, RecordingView
 # The further runs without faults that check whether a difference is random.
 _CONFIRMATIONS = 3
 
+# How often an attempt must fail again, and the test pass without it, if concurrent real work can change the result.
+_RACE_CONFIRMATIONS = 8
+
 # Seconds by which a run's clock is ahead, so that its times differ in both minutes and seconds.
 _DELAY = 61
 
 _USUAL = "of repeated calls, or of logs, counts and times that a fault changes"
 _NAMED = "these lists may repeat because of their names; use opkit.testing.CallLog, or another name to find duplicates"
 _GUESSED = f"words in the data have skipped attempts, which may hide bugs; use {DECLARATION} and op.checkpoint()"
+_REAL = "real services get no faults, and are not compared or reset; assert on them, and reset them in a fixture"
 OUTLIVING = "these fakes outlive an attempt, so they may hide bugs; create or reset them in a function-scoped fixture"
 
 
@@ -104,6 +108,7 @@ class Search:
         self._baseline = RecordingView()
         self._result = Result()
         self._confirmed: set[object] = set()
+        self._has_races = False
         self.first_run = Run(RecordingHooks, Tracing(ignore, self._seen_paths, self._baseline, is_rerun=False), kept)
         """The test's ordinary run, which must have passed before `search` is called."""
 
@@ -112,6 +117,9 @@ class Search:
         if not limit and only is None:
             raise NotSearched("its marker has limit=0")
         faults = self._choose(self._all_faults(), limit, only)
+        self._has_races = self.first_run.has_concurrent_real_work
+        if self.first_run.has_used_real_service:
+            self._result.warnings[_REAL] = ""
         self._learn_expectations()
         self._try_faults(faults)
         # This is no error, because one marker can apply to all tests of a module.
@@ -158,13 +166,14 @@ class Search:
         result = self._result
         is_clean = True
         for number, fault in faults:
-            outcome = self._attempt(number, fault)
+            outcome: Outcome = None
             result.attempts += 1
             try:
+                outcome = self._attempt(number, fault)
                 outcome = self._confirm(outcome, number, fault)
             except NotSearched as reason:
                 # What the fault has leaked, as into a module-scoped fake, makes all later runs fail.
-                if is_clean and isinstance(outcome, Finding):
+                if is_clean and isinstance(outcome, Finding) and not self._has_races:
                     result.findings.append(outcome)
                 if not result.findings:
                     raise
@@ -176,11 +185,22 @@ class Search:
 
     def _confirm(self, outcome: Outcome, number: int, fault: Fault) -> Outcome:
         """Repeat an attempt that has found a new problem, and return the final outcome. Raises `NotSearched`."""
-        if isinstance(outcome, Finding) and self._is_new(outcome):
-            outcome = self._attempt(number, fault, repeats_finding=True)
-            if isinstance(outcome, Finding):
-                self._confirmed.add(tuple(outcome.problems))
+        if not isinstance(outcome, Finding) or not self._is_new(outcome):
+            return outcome
+        if self._has_races and not self._fails_repeatedly(number, fault):
+            return Skip(Rule.REAL_ORDER, str(outcome))
+        outcome = self._attempt(number, fault, repeats_finding=True)
+        if isinstance(outcome, Finding):
+            self._confirmed.add(tuple(outcome.problems))
         return outcome
+
+    def _fails_repeatedly(self, number: int, fault: Fault) -> bool:
+        """Return whether an attempt keeps failing while the test keeps passing without it. Raises `NotSearched`."""
+        for _ in range(_RACE_CONFIRMATIONS):
+            if not isinstance(self._attempt(number, fault), Finding):
+                return False
+            self._repeat_without_faults()
+        return True
 
     def _new_run(
         self,
@@ -205,9 +225,11 @@ class Search:
         view = RecordingView()
         run = self._new_run(None, RecordingHooks, view, self._variation_seed, delay)
         self._execute(run)
+        races = "; its concurrent real work may also finish in another order" if self._has_races else ""
         if run.error is not None:
             raise NotSearched(
-                f"it fails when it is repeated without a fault ({_failure(run.error)[0]}); reset its state in a fixture"
+                f"it fails when it is repeated without a fault ({_failure(run.error)[0]}); reset its state in a "
+                f"fixture{races}"
             )
         for expected, again in zip(self._expectations, run.recordings, strict=False):
             states = expected.recording.states(), again.states()
@@ -215,7 +237,7 @@ class Search:
             expected.random.learn(*states)
             if len(states[0]) != len(states[1]) or any(map(expected.differences, *states)):
                 expected.random = before
-                raise NotSearched("it takes another course each time, even without a fault")
+                raise NotSearched(f"it takes another course each time, even without a fault{races}")
         self._baseline.learn(view, is_delayed=bool(delay))
         if fakes := self._baseline.outliving(view):
             self._result.warnings[OUTLIVING] = ", ".join(fakes)
@@ -249,6 +271,9 @@ class Search:
         make_hooks = functools.partial(Attempt, fault=fault, expectations=self._expectations[number], kept=self._kept)
         first = run = self._new_run(number, make_hooks, View())
         self._execute(first)
+        self._has_races |= first.has_concurrent_real_work
+        if first.remote_hosts:
+            raise NotSearched(f"its handlers connect to {min(first.remote_hosts)} after a fault; mock that service")
         if first.failed or isinstance(_outcome(first), Finding):
             missed = None if fault.missed_round is None else (number, fault.missed_round)
             run = self._new_run(number, make_hooks, BaselineView(self._baseline, missed))

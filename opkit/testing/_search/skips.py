@@ -17,6 +17,7 @@ class Rule(enum.Enum):
     NOT_REPEATED = "the operator did not repeat the request"
     EXHAUSTED_MOCK = "a mock has run out of values in its side_effect"
     SWAPPED_VALUES = "the result depends on the order in which the objects are handled"
+    REAL_ORDER = "concurrent real work finishes in any order, and the result changes with it"
     BASELINE_VALUES = "the test can't continue with the calls, logs and times of the run without faults"
     LEAKED_STATE = "a failed attempt has left state behind"
     OWN_SKIP = "the test skips itself"

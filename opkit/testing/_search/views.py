@@ -109,7 +109,7 @@ class RecordingView(View):
             scopes |= {depth: dict(frame.f_locals), frame.f_code.co_filename: frame.f_globals}
         members = list(
             reachable(
-                {**scopes, "handlers": tracer.controls.code._modules()}, self._expected, tracer.controls.reads_words
+                {**scopes, "handlers": tracer.controls.code.modules()}, self._expected, tracer.controls.reads_words
             )
         )
         harmless = {id(member.value) for member in members if member.repeats != "reported"}

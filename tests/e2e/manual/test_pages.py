@@ -6,6 +6,7 @@ import shutil
 import pytest
 
 from tests.e2e.requirements import missing
+from tests.e2e.shared_queue.postgres_server import postgres_server
 from tests.support import ROOT
 from tests.support.transcripts import Command, File, matches, steps
 
@@ -23,6 +24,8 @@ def test_commands_print_what_the_page_shows(page, tmp_path):
         shutil.copytree(ROOT / "samples", tmp_path / "samples")
     with contextlib.ExitStack() as stack:
         terminal = Terminal(tmp_path, stack)
+        if "TEST_DATABASE_URL" in page.read_text():
+            terminal.variables["TEST_DATABASE_URL"] = stack.enter_context(postgres_server()).url()
         for step in steps(page):
             if isinstance(step, File):
                 path = terminal.directory / step.name

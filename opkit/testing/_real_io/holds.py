@@ -1,0 +1,111 @@
+"""
+Decide for how long the virtual clock stands still.
+
+A handler call that waits for real work stops the clock until that work ends, or fails the test. Other waits may depend
+on the clock, or never end. They stop it for a grace period, and a line that has used up its period gets no second one.
+"""
+
+from __future__ import annotations
+
+import collections
+import dataclasses
+from collections.abc import Iterator, Mapping, Sequence
+
+from opkit.testing._real_io.futures import Kind, Wait
+
+# Real seconds for I/O that no handler call awaits, which may be a request or an idle subscription.
+_BACKGROUND = 0.5
+
+# Real seconds for an event or a queue, which a socket's callback, a sleeping task or the test may complete.
+_UNKNOWN = 1.0
+
+# Real seconds for a wait that may depend on real work in progress.
+LIKELY = 5.0
+
+# Real seconds for a sleep that may poll such work, and the number of sleeps in one call that get them.
+_POLL = 0.1
+_POLLS = 100
+
+# How many timeouts all the waits of one call may last together, at one virtual time.
+_TIMEOUTS_PER_CALL = 10
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Hold:
+    """Describe a reason for which the clock stands still."""
+
+    key: object
+    """What identifies the reason while it lasts."""
+    seconds: float
+    line: str | None = None
+    """The place to report when the time is up, or `None` if the clock then just continues."""
+    is_renewed: bool = False
+    """Whether any real event starts the period again, until the timeout."""
+
+
+class Holds:
+    """Measure how long each reason has stopped the clock."""
+
+    def __init__(self, timeout: float) -> None:
+        self._timeout = timeout
+        self._waited = 0.0
+        self._last_event = 0.0
+        self._since: dict[object, float] = {}
+        self._expired: set[object] = set()
+        self._polls: dict[int, set[int]] = collections.defaultdict(set)
+
+    def for_waits(
+        self, calls: Mapping[int, Sequence[Wait]], background: Sequence[Wait], newest_work: int
+    ) -> Iterator[Hold]:
+        """Yield the holds of these waits. The numbers of the calls and of `newest_work` show which began first."""
+        unawaited = [wait for wait in background if wait.kind is Kind.REAL]
+        for wait in unawaited:
+            yield Hold((wait.origin, _BACKGROUND), _BACKGROUND)
+        newest_work = max([newest_work, *(wait.number for wait in unawaited)])
+        for call, waits in calls.items():
+            for wait in waits:
+                yield from self._for_wait(wait, call, has_work=newest_work > call)
+
+    def _for_wait(self, wait: Wait, call: int, *, has_work: bool) -> Iterator[Hold]:
+        """Yield the holds of a call's wait. `has_work` says whether real work has begun during the call."""
+        if wait.kind is Kind.REAL:
+            line = wait.origin.line or wait.origin.module
+            if line not in self._expired:
+                yield Hold(wait.future, self._timeout, line)
+                yield Hold(call, self._timeout * _TIMEOUTS_PER_CALL, line)
+        elif wait.kind in (Kind.UNKNOWN, Kind.LOCK) and has_work:
+            yield Hold((wait.origin, LIKELY), LIKELY, is_renewed=True)
+        elif wait.kind is Kind.UNKNOWN:
+            yield Hold((wait.origin, _UNKNOWN), _UNKNOWN, is_renewed=True)
+        elif wait.kind is Kind.SLEEP and has_work and len(self._polls[call]) < _POLLS:
+            self._polls[call].add(wait.number)
+            yield Hold((call, wait.number), _POLL)
+
+    def add_time(self, seconds: float, *, has_event: bool) -> None:
+        """Count real time for which the loop has waited."""
+        self._waited += seconds
+        if has_event:
+            self._last_event = self._waited
+
+    def silence(self) -> float:
+        """Return the real seconds for which the loop has waited since the last real event."""
+        return self._waited - self._last_event
+
+    def start(self, holds: Sequence[Hold]) -> list[Hold]:
+        """Start the periods of new holds, and return all that have not expired before."""
+        current = [hold for hold in holds if hold.key not in self._expired]
+        for hold in current:
+            self._since.setdefault(hold.key, self._waited)
+        return current
+
+    def is_over(self, hold: Hold) -> bool:
+        """Return whether a hold has used up its period."""
+        since = self._since[hold.key]
+        if hold.is_renewed:
+            since = max(since, min(self._last_event, since + self._timeout))
+        return self._waited - since >= hold.seconds
+
+    def expire(self, holds: Sequence[Hold]) -> None:
+        """Never wait for these holds again, and reset the periods of all others."""
+        self._expired.update(key for hold in holds for key in (hold.key, hold.line))
+        self._since.clear()

@@ -1,0 +1,299 @@
+"""
+Provide the virtual-time event loop of `real_io=True`, which has asyncio's sockets and subprocesses.
+
+Real events are delivered only when nothing else is ready, so their speed does not change the order of simulated work.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import collections
+import concurrent.futures
+import contextlib
+import contextvars
+import gc
+import selectors
+import sys
+import threading
+import warnings
+import weakref
+from collections.abc import Callable, Coroutine, Iterator, Mapping
+from time import perf_counter
+from typing import Any, TypeVar
+
+from opkit.testing._callers import waiting_frame
+from opkit.testing._collectors import current_process
+from opkit.testing._debugger import is_debugging
+from opkit.testing._jobs import Job, in_handler_thread
+from opkit.testing._real_io.futures import (
+    Kind,
+    Recorded,
+    RecordedTask,
+    frames_in_loop,
+    origin_of,
+    running_task,
+    waits_of,
+)
+from opkit.testing._real_io.holds import LIKELY, Hold, Holds
+from opkit.testing._real_io.resources import Resources, borrowed
+from opkit.testing._virtual_time import TIMEOUT_REMEDY, RealSleep, VirtualLoop
+
+T = TypeVar("T")
+
+# Real seconds between two checks of what the handlers wait for.
+_TICK = 0.02
+
+# Real seconds after which the loop continues beside a handler's thread, which may be waiting for it.
+_TURN = 0.2
+
+# Real seconds after which the loop, or a handler that waits, may be blocked by other code of the test.
+_STALL = 2.0
+
+# The iterations after which a loop that is never idle looks for real events, because a task may poll with `sleep(0)`.
+_BUSY_ITERATIONS = 1000
+
+# A killed process can't close its clients, so their destructors must not warn in this test or a later one.
+_IGNORE_UNCLOSED = ("ignore", None, ResourceWarning, None, 0)
+
+# The number of the handler call that has started the running code.
+_current_call: contextvars.ContextVar[int | None] = contextvars.ContextVar("opkit_call", default=None)
+
+
+class RealIOLoop(VirtualLoop, asyncio.SelectorEventLoop):
+    """Run asyncio code in virtual time, and stop the clock while a handler call waits for real work."""
+
+    # Base class attributes that the type stubs omit.
+    _selector: selectors.BaseSelector
+    _transports: Mapping[int, asyncio.Transport]
+    _write_to_self: Callable[[], None]
+    _process_events: Callable[[Any], None]
+
+    has_real_io = True
+
+    def __init__(self, seed: int, real_timeout: float | None, remote_hosts: set[str]) -> None:
+        super().__init__(seed, real_timeout)
+        self.resources = Resources(self.next_number, self._is_dead, remote_hosts)
+        self.has_overlapped = False
+        """Whether handlers have waited for several real things at once, which may finish in any order."""
+        self.on_stall: Callable[[], None] | None = None
+        """A function to call once, outside the loop, when a handler has waited for a while without any real event."""
+        self._holds = Holds(self._real_timeout)
+        self._inbox: collections.deque[asyncio.Handle] = collections.deque()
+        self._slow_jobs: dict[Job, tuple[contextvars.Context, int]] = {}
+        """The jobs that run beside the loop, each with its context and the number of its turn."""
+        self._thread_waits: dict[concurrent.futures.Future[Any], int | None] = {}
+        """The coroutines that other libraries' threads wait for, each with its handler call."""
+        self._closables: weakref.WeakSet[asyncio.Server | asyncio.SubprocessTransport] = weakref.WeakSet()
+        self._ended: set[object] = set()
+        self._is_unwinding = False
+        self._has_unclosed_clients = False
+        warnings.filters.insert(0, _IGNORE_UNCLOSED)  # type: ignore[attr-defined]
+        self.set_task_factory(
+            lambda loop, call, **options: RecordedTask(self.next_number(), call, loop=loop, **options)
+        )
+
+    # Recording
+
+    def run_forever(self) -> None:
+        with self.resources.tracking():
+            super().run_forever()
+
+    def create_future(self) -> asyncio.Future[Any]:
+        future = Recorded(loop=self)
+        future.record(self.next_number(), sys._getframe(1))
+        return future
+
+    @contextlib.contextmanager
+    def calling_handler(self) -> Iterator[None]:
+        with super().calling_handler():
+            _current_call.set(next(reversed(self.handler_calls.values())))
+            yield
+
+    def is_library_task(self, task: asyncio.Task[Any]) -> bool:
+        return isinstance(task, RecordedTask) and task.origin.is_library
+
+    def _add_reader(self, *arguments: Any) -> asyncio.Handle:
+        return _record_watch(super()._add_reader(*arguments))  # type: ignore[misc]
+
+    def _add_writer(self, *arguments: Any) -> asyncio.Handle:
+        return _record_watch(super()._add_writer(*arguments))  # type: ignore[misc]
+
+    def _start_serving(self, factory: Any, sock: Any, context: Any, server: asyncio.Server, *arguments: Any) -> None:
+        self._closables.add(server)
+        super()._start_serving(factory, sock, context, server, *arguments)  # type: ignore[misc]
+
+    async def _make_subprocess_transport(self, *arguments: Any, **options: Any) -> Any:
+        transport = await super()._make_subprocess_transport(*arguments, **options)  # type: ignore[misc]
+        self._closables.add(transport)
+        return transport
+
+    # Threads
+
+    def can_wait(self) -> bool:
+        if self.is_calling or not self.is_running():
+            return in_handler_thread()
+        # An async handler may block the loop until this thread has finished.
+        responded = threading.Event()
+        self.call_soon_threadsafe(responded.set, context=contextvars.Context())
+        return responded.wait(_STALL)
+
+    def call_soon_threadsafe(  # type: ignore[override]  # the base class takes any context as well
+        self, callback: Callable[..., Any], *args: Any, context: Any = None
+    ) -> asyncio.Handle:
+        handle = asyncio.Handle(callback, args, self, context)
+        if not self.is_closed():  # a library's thread can outlast the test
+            (self._ready if self.is_calling else self._inbox).append(handle)
+            self._write_to_self()
+        return handle
+
+    def wait_from_thread(self, coroutine: Coroutine[Any, Any, T]) -> T:
+        if self.is_closed() or self._is_dead():
+            coroutine.close()
+            raise asyncio.CancelledError
+        if in_handler_thread():
+            return super().wait_from_thread(coroutine)
+        token = waiting_frame.set(sys._getframe())
+        result = asyncio.run_coroutine_threadsafe(coroutine, self)
+        waiting_frame.reset(token)
+        self._thread_waits[result] = _current_call.get()
+        result.add_done_callback(self._thread_waits.pop)
+        return result.result()
+
+    def _wait_for_turn(self, job: Job) -> None:
+        if not job.join(LIKELY if self._is_unwinding else _TURN):
+            self._slow_jobs[job] = (contextvars.copy_context(), self.next_number())
+
+    # Waiting
+
+    def _run_once(self) -> None:
+        if self._ready and self._rounds and self._rounds % _BUSY_ITERATIONS == 0 and not self._is_unwinding:
+            self._poll(_TICK)
+        super()._run_once()
+
+    def _wait_for_real_work(self) -> bool:
+        if self._is_unwinding:
+            return False
+        holds = self._holds.start(self._current_holds())
+        over = [hold for hold in holds if self._holds.is_over(hold)]
+        if failed := [hold for hold in over if hold.line is not None]:
+            self._holds.expire(holds)  # closing the injector must not wait for them again
+            raise _too_long(failed[0])
+        if self.on_stall is not None and holds and self._holds.silence() > _STALL:
+            self.interrupt(self.on_stall)
+            self.on_stall = None
+            return True
+        if len(over) < len(holds):
+            self.resources.find_connections()
+            self._poll(0 if self._ready else _TICK)
+            return True
+        self._poll(0)
+        if not self._ready:
+            self._holds.expire(over)
+        return bool(self._ready)
+
+    def _current_holds(self) -> list[Hold]:
+        """Return the reasons for which the clock must stand still."""
+        tasks = asyncio.all_tasks(self)
+        seen = {task for task in tasks if getattr(task, "process", None) in self._ended}
+        calls = {call: list(waits_of(task, seen)) for task, call in self.handler_calls.items()}
+        background = [wait for task in tasks for wait in waits_of(task, seen)]
+        for call in self._thread_waits.copy().values():
+            if call in calls:  # its thread waits for the simulated server
+                background += calls.pop(call)
+        jobs = list(self._job_holds())
+        real_waits = [wait for waits in calls.values() for wait in waits if wait.kind is Kind.REAL]
+        self.has_overlapped |= len(real_waits) + len(jobs) > 1
+        return [*jobs, *self._holds.for_waits(calls, background, self.resources.newest_work())]
+
+    def _job_holds(self) -> Iterator[Hold]:
+        for job, (context, turn) in list(self._slow_jobs.items()):
+            if not job.is_running or context.get(current_process) in self._ended:
+                del self._slow_jobs[job]
+            elif context.get(_current_call) in self.handler_calls.values():
+                yield Hold(turn, self._real_timeout, job.describe())
+            else:
+                yield Hold((job.describe(), LIKELY), LIKELY)
+
+    def _poll(self, timeout: float) -> None:
+        """Wait for real events for up to `timeout` seconds, and make their callbacks ready."""
+        started = perf_counter()
+        events = self._selector.select(0 if self._inbox else timeout)
+        waited = min(perf_counter() - started, timeout) if events or self._inbox else timeout
+        if timeout and not is_debugging():
+            self._holds.add_time(waited, has_event=bool(events))
+        self._process_events(events)
+        for key, _ in events:
+            if any(handle and handle._context.get(current_process) in self._ended for handle in key.data):
+                with contextlib.suppress(KeyError):
+                    self._selector.unregister(key.fd)  # nothing reads it, so it would be ready forever
+        while self._inbox:
+            self._ready.append(self._inbox.popleft())
+
+    # The end of a process
+
+    def _is_dead(self) -> bool:
+        return current_process.get() in self._ended
+
+    def end_process(self, context: contextvars.Context) -> None:
+        if context[current_process] not in self._ended:
+            self._ended.add(context[current_process])
+            context.run(self._release)
+
+    def _release(self) -> None:
+        self._has_unclosed_clients |= self.resources.release()
+        for transport in list(self._transports.values()):
+            if not transport.is_closing():
+                transport.abort()
+        while self._closables:
+            self._closables.pop().close()
+        # gRPC watches one socket pair for each event loop, which the next process needs too.
+        for key in self._selector.get_map().values():
+            with contextlib.suppress(OSError), borrowed(key.fd) as sock:
+                if not sock.getpeername() and not sock.getsockname() and key.data[0] is not None:
+                    key.data[0]._context = contextvars.Context()
+
+    @contextlib.contextmanager
+    def unwinding(self) -> Iterator[None]:
+        limit = self._limit
+        self._is_unwinding = True
+        try:
+            yield
+            self.run_now()  # transports close in callbacks
+        finally:
+            self._is_unwinding = False
+            self._limit = limit
+
+    def call_exception_handler(self, context: dict[str, Any]) -> None:
+        """Report an unhandled error, unless it results from the end of a process."""
+        is_of_dead_future = getattr(context.get("future"), "process", None) in self._ended
+        is_from_destructor = bool(self._ended) and "exception" not in context  # such as "Unclosed client session"
+        if not (self._is_dead() or is_of_dead_future or is_from_destructor):
+            super().call_exception_handler(context)
+
+    def close(self) -> None:
+        if self.is_closed():
+            return
+        self._release()
+        super().close()
+        for result in self._thread_waits.copy():
+            result.cancel()
+        self._holds = Holds(self._real_timeout)
+        if self._has_unclosed_clients or len(self._ended) > 1:
+            gc.collect()
+        with contextlib.suppress(ValueError):  # the test has reset the filters
+            warnings.filters.remove(_IGNORE_UNCLOSED)  # type: ignore[attr-defined]
+
+
+def _record_watch(handle: asyncio.Handle) -> asyncio.Handle:
+    """Record which module has added a reader or writer for the current task."""
+    if (task := running_task()) is not None:
+        task.socket_watches = {known: module for known, module in task.socket_watches.items() if not known.cancelled()}
+        task.socket_watches[handle] = origin_of(frames_in_loop(sys._getframe(2)), task).module
+    return handle
+
+
+def _too_long(hold: Hold) -> RealSleep:
+    return RealSleep(
+        f"{hold.line} has waited for more than {hold.seconds:g} s of real time. Virtual time stands still meanwhile, "
+        f"so asyncio timeouts don't expire, and a handler that sleeps keeps its locks; {TIMEOUT_REMEDY}"
+    )
