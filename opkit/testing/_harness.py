@@ -248,6 +248,8 @@ class Harness(Records, abc.ABC):
         if self._closed:
             return
         self._closed = True
+        for loop in self._loops:
+            loop.is_test_over = True
         try:
             self._hooks.on_close()
             leftovers = self._stop()

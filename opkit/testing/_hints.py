@@ -17,6 +17,8 @@ from opkit.testing._search.fakes import reachable
 from opkit.testing._sockets import REAL_IO_REMEDY, RealSocket
 from opkit.testing._virtual_time import VirtualLoop
 
+_AWAITS = f"awaits a library's thread or other real work, {REAL_IO_REMEDY}"
+
 
 def with_causes(errors: Iterable[BaseException | None]) -> list[BaseException]:
     """Return these errors, and all that they wrap."""
@@ -35,10 +37,10 @@ def about_io(loops: Sequence[VirtualLoop], errors: Sequence[BaseException]) -> l
     """Return advice if a handler has tried I/O, or may have awaited a thread while virtual time passed."""
     if refused := [str(error) for error in errors if isinstance(error, RealSocket)]:
         return refused[:1]
-    waiting = [line for loop in loops for task in loop.handler_calls if (line := _unexplained_wait(task))]
+    hints = [hint for loop in loops for task in loop.handler_calls if (hint := about_task(task))]
     if any(map(_is_timeout, errors)):
-        waiting.append("a handler")
-    return [f"if {line} awaits a library's thread or other real work, {REAL_IO_REMEDY}" for line in waiting[:1]]
+        hints.append(f"if a handler {_AWAITS}")
+    return hints[:1]
 
 
 def _is_timeout(error: BaseException) -> bool:
@@ -46,13 +48,13 @@ def _is_timeout(error: BaseException) -> bool:
     return is_of_webhook or isinstance(error, TimeoutError)
 
 
-def _unexplained_wait(task: asyncio.Task[Any]) -> str:
-    """Return the line at which a handler waits, or "" if it waits for the clock, opkit or kopf."""
+def about_task(task: asyncio.Task[Any]) -> str:
+    """Return advice with the line at which a handler waits, or "" if it waits for the clock, opkit or kopf."""
     frames = frames_of_task(task)
     caller = next((frame for frame in frames if not module_of(frame).startswith("asyncio.")), None)
     if caller is None or is_opkit_code(caller) or module_of(caller).startswith("kopf."):
         return ""
-    return "" if frames[0].f_code.co_name == "sleep" else user_line(frames) or "a handler"
+    return "" if frames[0].f_code.co_name == "sleep" else f"if {user_line(frames) or 'a handler'} {_AWAITS}"
 
 
 def about_loads(modules: Mapping[str, ModuleType], errors: Sequence[BaseException]) -> list[str]:

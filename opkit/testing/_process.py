@@ -30,6 +30,7 @@ from opkit.testing._collectors import current_process, process_context
 from opkit.testing._connection import ProcessConnection
 from opkit.testing._failures import WebhookFailed
 from opkit.testing._gates import Gates
+from opkit.testing._hints import about_task
 from opkit.testing._recorder import KOPF, describe_call
 from opkit.testing._sleep import thread_sleep
 from opkit.testing._virtual_time import VirtualLoop
@@ -389,9 +390,12 @@ class Process:
     def leftovers(self) -> list[str]:
         """Return the names of the operator's and handlers' unfinished tasks."""
         served = self.cluster.http_watches | self._webhook_calls
-        return [
-            task.get_name() for task in self._tasks() if task not in served and not self._loop.is_library_task(task)
-        ]
+        tasks = [task for task in self._tasks() if task not in served and not self._loop.is_library_task(task)]
+        return [self._describe(task) for task in tasks]
+
+    def _describe(self, task: asyncio.Task[Any]) -> str:
+        hint = about_task(task) if task in self._loop.handler_calls and not self._loop.has_real_io else ""
+        return f"{task.get_name()} ({hint})" if hint else task.get_name()
 
     def _tasks(self) -> list[asyncio.Task[Any]]:
         """Return the event loop's tasks that were created since this simulated process started."""

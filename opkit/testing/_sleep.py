@@ -62,7 +62,8 @@ def _importers_of_sleep() -> list[dict[str, Any]]:
         new_names = sys.modules.keys() - _searched
         _searched.update(new_names)
         _with_sleep.extend(name for name in new_names if "sleep" in _globals_of(name))
-    scopes = [scope for scope in map(_globals_of, _with_sleep) if scope.get("sleep") is _REALLY_SLEEP]
+    # A library that a handler has imported has got the replacement.
+    scopes = [scope for scope in map(_globals_of, _with_sleep) if scope.get("sleep") in (_REALLY_SLEEP, _sleep)]
     return [scope for scope in scopes if is_library_code(str(scope.get("__file__")))]
 
 

@@ -78,6 +78,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
     _thread_id: int | None
 
     has_real_io = False
+    is_test_over = False
 
     def __init__(self, seed: int = 0, real_timeout: float | None = None) -> None:
         super().__init__()

@@ -53,10 +53,10 @@ class Recorded(asyncio.Future[Any]):
 
     def record(self, number: int, creator: FrameType) -> None:
         """Store where and when the future was created."""
-        frames = frames_in_loop(creator)
+        frames = _frames_in_loop(creator)
         self.number = number
         self.process = current_process.get()
-        self.origin = origin_of(frames, running_task())
+        self.origin = _origin_of(frames, running_task())
         self.kind = _kind_of(frames, self.origin)
 
     def add_done_callback(self, callback: Any, /, **options: Any) -> None:
@@ -83,6 +83,11 @@ class RecordedTask(Recorded, NumberedTask):
         self.record(number, next(callers))
         super().__init__(number, coroutine, **options)
 
+    def add_socket_watch(self, handle: asyncio.Handle, caller: FrameType) -> None:
+        """Record which module has added a reader or writer for this task."""
+        self.socket_watches = {known: module for known, module in self.socket_watches.items() if not known.cancelled()}
+        self.socket_watches[handle] = _origin_of(_frames_in_loop(caller), self).module
+
 
 def running_task() -> RecordedTask | None:
     """Return the task whose code is running in this thread, if any."""
@@ -90,13 +95,13 @@ def running_task() -> RecordedTask | None:
     return task if isinstance(task, RecordedTask) else None
 
 
-def frames_in_loop(innermost: FrameType) -> list[FrameType]:
+def _frames_in_loop(innermost: FrameType) -> list[FrameType]:
     """Return a stack without the event loop and the test that runs it."""
     frames = (frame for frame, _ in traceback.walk_stack(innermost))
     return list(itertools.takewhile(lambda frame: module_of(frame) != "asyncio.events", frames))
 
 
-def origin_of(frames: Sequence[FrameType], task: RecordedTask | None) -> Origin:
+def _origin_of(frames: Sequence[FrameType], task: RecordedTask | None) -> Origin:
     """Describe a stack. In a task such as that of `wait_for(event.wait())`, the task's own origin completes it."""
     inherited = Origin() if task is None else task.origin
     caller = next((frame for frame in frames if not module_of(frame).startswith("asyncio.")), None)
@@ -181,5 +186,5 @@ def _describe(future: asyncio.Future[Any], task: asyncio.Task[Any]) -> Wait:
         return Wait(future, future.kind, future.origin, future.number)
     # `asyncio.Future()` bypasses the loop, so the code that awaits it stands in for its creator.
     frames = frames_of_task(task)
-    origin = origin_of(frames, task if isinstance(task, RecordedTask) else None)
+    origin = _origin_of(frames, task if isinstance(task, RecordedTask) else None)
     return Wait(future, _kind_of(frames, origin), origin, sys.maxsize)

@@ -105,7 +105,14 @@ class Holds:
             since = max(since, min(self._last_event, since + self._timeout))
         return self._waited - since >= hold.seconds
 
+    def has_slept(self, wait: Wait, seconds: float) -> bool:
+        """Return whether a background task's sleep is over in real time. For user code, that is a last resort."""
+        since = self._since.setdefault(wait.future, self._waited)
+        is_of_library = wait.origin.is_library and not wait.origin.module.startswith("anyio.")
+        return self._waited - since >= seconds and (is_of_library or self.silence() > LIKELY)
+
     def expire(self, holds: Sequence[Hold]) -> None:
         """Never wait for these holds again, and reset the periods of all others."""
         self._expired.update(key for hold in holds for key in (hold.key, hold.line))
         self._since.clear()
+        self._last_event = self._waited

@@ -29,8 +29,7 @@ from opkit.testing._real_io.futures import (
     Kind,
     Recorded,
     RecordedTask,
-    frames_in_loop,
-    origin_of,
+    Wait,
     running_task,
     waits_of,
 )
@@ -112,11 +111,18 @@ class RealIOLoop(VirtualLoop, asyncio.SelectorEventLoop):
     def is_library_task(self, task: asyncio.Task[Any]) -> bool:
         return isinstance(task, RecordedTask) and task.origin.is_library
 
-    def _add_reader(self, *arguments: Any) -> asyncio.Handle:
-        return _record_watch(super()._add_reader(*arguments))  # type: ignore[misc]
+    def _add_reader(self, file: Any, *arguments: Any) -> asyncio.Handle:
+        return self._record_watch(file, super()._add_reader(file, *arguments))  # type: ignore[misc]
 
-    def _add_writer(self, *arguments: Any) -> asyncio.Handle:
-        return _record_watch(super()._add_writer(*arguments))  # type: ignore[misc]
+    def _add_writer(self, file: Any, *arguments: Any) -> asyncio.Handle:
+        return self._record_watch(file, super()._add_writer(file, *arguments))  # type: ignore[misc]
+
+    def _record_watch(self, file: Any, handle: asyncio.Handle) -> asyncio.Handle:
+        if self.is_running():  # the constructor adds a reader too
+            self.resources.add_watched(self._selector.get_key(file).fd)
+            if (task := running_task()) is not None:
+                task.add_socket_watch(handle, sys._getframe(2))
+        return handle
 
     def _start_serving(self, factory: Any, sock: Any, context: Any, server: asyncio.Server, *arguments: Any) -> None:
         self._closables.add(server)
@@ -173,7 +179,8 @@ class RealIOLoop(VirtualLoop, asyncio.SelectorEventLoop):
     def _wait_for_real_work(self) -> bool:
         if self._is_unwinding:
             return False
-        holds = self._holds.start(self._current_holds())
+        calls, background = self._current_waits()
+        holds = self._holds.start(self._holds_for(calls, background))
         over = [hold for hold in holds if self._holds.is_over(hold)]
         if failed := [hold for hold in over if hold.line is not None]:
             self._holds.expire(holds)  # closing the injector must not wait for them again
@@ -184,6 +191,8 @@ class RealIOLoop(VirtualLoop, asyncio.SelectorEventLoop):
             return True
         if len(over) < len(holds):
             self.resources.find_connections()
+            if any(hold.line for hold in holds):
+                self._end_overdue_sleeps(background)
             self._poll(0 if self._ready else _TICK)
             return True
         self._poll(0)
@@ -191,8 +200,16 @@ class RealIOLoop(VirtualLoop, asyncio.SelectorEventLoop):
             self._holds.expire(over)
         return bool(self._ready)
 
-    def _current_holds(self) -> list[Hold]:
-        """Return the reasons for which the clock must stand still."""
+    def _end_overdue_sleeps(self, background: list[Wait]) -> None:
+        """Let background tasks sleep in real time while a handler waits, because they may be polling on its behalf."""
+        sleeps = {id(wait.future): wait for wait in background if wait.kind is Kind.SLEEP}
+        for timer in self._scheduled if sleeps else ():
+            wait = sleeps.get(id(timer._args[0])) if timer._args else None
+            if wait is not None and self._holds.has_slept(wait, timer.when() - self.time()):
+                timer._run()
+
+    def _current_waits(self) -> tuple[dict[int, list[Wait]], list[Wait]]:
+        """Return what each handler call waits for, by its number, and what the other tasks wait for."""
         tasks = asyncio.all_tasks(self)
         seen = {task for task in tasks if getattr(task, "process", None) in self._ended}
         calls = {call: list(waits_of(task, seen)) for task, call in self.handler_calls.items()}
@@ -200,6 +217,10 @@ class RealIOLoop(VirtualLoop, asyncio.SelectorEventLoop):
         for call in self._thread_waits.copy().values():
             if call in calls:  # its thread waits for the simulated server
                 background += calls.pop(call)
+        return calls, background
+
+    def _holds_for(self, calls: dict[int, list[Wait]], background: list[Wait]) -> list[Hold]:
+        """Return the reasons for which the clock must stand still."""
         jobs = list(self._job_holds())
         real_waits = [wait for waits in calls.values() for wait in waits if wait.kind is Kind.REAL]
         self.has_overlapped |= len(real_waits) + len(jobs) > 1
@@ -240,7 +261,8 @@ class RealIOLoop(VirtualLoop, asyncio.SelectorEventLoop):
             context.run(self._release)
 
     def _release(self) -> None:
-        self._has_unclosed_clients |= self.resources.release()
+        # A blocking client may serve the next test too, as from a fixture or a module that the test imports.
+        self._has_unclosed_clients |= self.resources.release(only_async=self.is_test_over)
         for transport in list(self._transports.values()):
             if not transport.is_closing():
                 transport.abort()
@@ -282,14 +304,6 @@ class RealIOLoop(VirtualLoop, asyncio.SelectorEventLoop):
             gc.collect()
         with contextlib.suppress(ValueError):  # the test has reset the filters
             warnings.filters.remove(_IGNORE_UNCLOSED)  # type: ignore[attr-defined]
-
-
-def _record_watch(handle: asyncio.Handle) -> asyncio.Handle:
-    """Record which module has added a reader or writer for the current task."""
-    if (task := running_task()) is not None:
-        task.socket_watches = {known: module for known, module in task.socket_watches.items() if not known.cancelled()}
-        task.socket_watches[handle] = origin_of(frames_in_loop(sys._getframe(2)), task).module
-    return handle
 
 
 def _too_long(hold: Hold) -> RealSleep:

@@ -54,6 +54,7 @@ class Resources:
         self._sockets: set[_Socket] = set()
         self._foreign: set[_Socket] = set()
         self._connected: set[_Socket] = set()
+        self._watched: set[_Socket] = set()
         self._subprocesses: dict[subprocess.Popen[Any], int] = {}
         self._threads: dict[threading.Thread, int] = {}
         self._submitted: dict[concurrent.futures.Future[Any], int] = {}
@@ -88,6 +89,10 @@ class Resources:
                     self.has_used_service = True
                     add_if_remote(peer, self._remote_hosts)
                 self._connected.add(found)
+
+    def add_watched(self, descriptor: int) -> None:
+        """Record that the event loop has watched a socket, which therefore belongs to an async client."""
+        self._watched.add(_Socket(descriptor, os.fstat(descriptor).st_ino))
 
     def _connect(self, connect: Callable[..., Any], sock: socket.socket, address: Any) -> Any:
         add_if_remote(address, self._remote_hosts)
@@ -134,7 +139,7 @@ class Resources:
         threads = [number for thread, number in self._threads.copy().items() if _is_working(thread)]
         return max([-1, *threads, *self._subprocesses.values(), *self._submitted.values()])
 
-    def release(self) -> bool:
+    def release(self, *, only_async: bool) -> bool:
         """Kill the subprocesses, and shut down the connections. Return whether there were any."""
         self.find_connections()
         children = [child for child in self._subprocesses.copy() if child.returncode is None]
@@ -144,7 +149,8 @@ class Resources:
         listening = {_port(found) for found in sockets - self._sockets if _is_listening(found)}
         connections = [found for found in self._sockets & sockets if _port(found) not in listening - {None}]
         for found in connections:
-            _shut_down(found.descriptor)
+            if found in self._watched or not only_async:
+                _shut_down(found.descriptor)
         self._foreign |= self._sockets
         self._sockets = set()
         return bool(children or connections)

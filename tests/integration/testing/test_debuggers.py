@@ -69,7 +69,7 @@ def expect(screen, text):
         output += os.read(screen, 65536).decode(errors="replace")
 
 
-@pytest.mark.full(keep=slice(1))
+@pytest.mark.full(keep=1)
 def test_pdb_can_wait(tmp_path, arguments):
     with terminal(tmp_path, *arguments) as screen:
         expect(screen, "(Pdb)")

@@ -250,6 +250,29 @@ def test_a_handler_polls_for_a_thread(start):
     assert [call.outcome for call in op.calls()] == ["success"]
 
 
+def test_a_librarys_task_polls_on_behalf_of_a_handler(start):
+    source = """
+async def flush(batch):
+    await asyncio.sleep(0.05)
+    batch.set_result(None)
+    await asyncio.Event().wait()
+
+async def send():
+    batch = asyncio.get_running_loop().create_future()
+    tasks.append(asyncio.create_task(flush(batch)))
+    await batch
+"""
+    producer = {"asyncio": asyncio, "tasks": []}
+    exec(compile(source, "/site-packages/producer.py", "exec"), producer)
+
+    async def reconcile():
+        await producer["send"]()
+
+    op = start(reconcile)
+    op.drain()
+    assert results(op) == [("success", 0)]
+
+
 def test_background_tasks_serve_a_handler_and_let_time_pass(start, registry, server):
     jobs = asyncio.Queue()
 
@@ -356,8 +379,36 @@ def test_a_restart_ends_the_connections_and_servers_of_the_operator_only(start, 
         own.sendall(b"0\n")
         assert own.recv(2) == b"0\n"
     assert results(op) == [("success", 0)] * 2
-    op.close()
+    op.restart(kill=True)
     eventually(lambda: not server.clients)
+
+
+def test_only_blocking_connections_outlast_the_test(start, server):
+    async def reconcile(memo):
+        memo.streams = await asyncio.open_connection(*server.server_address)
+        shared.connect(server.server_address)
+
+    with socket.socket() as shared:
+        with start(reconcile) as op:
+            op.drain()
+            eventually(lambda: len(server.clients) == 2)
+        eventually(lambda: len(server.clients) == 1)
+        shared.sendall(b"0\n")
+        assert shared.recv(2) == b"0\n"
+
+
+@pytest.mark.full
+@pytest.mark.opkit_faults
+def test_the_search_releases_a_lock_that_survives_a_kill(start):
+    lock = threading.Lock()
+
+    def reconcile(name, cluster):
+        with lock:
+            cluster.apply({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}})
+
+    op = start(reconcile)
+    op.settle()
+    assert op.exists("configmaps", "a")
 
 
 def test_a_kill_ends_subprocesses_and_allows_no_cleanup(start, tmp_path):
@@ -430,7 +481,7 @@ def test_an_awaited_thread_names_the_option(start, registry, place):
         opkit.startup(registry=registry)(wait_for_thread)
     op = start(wait_for_thread, real_io=False)
     try:
-        with pytest.raises(NotSettled, match="real_io=True"):
+        with pytest.raises(NotSettled, match="real_io=True"), op:
             op.settle()
     finally:
         released.set()
