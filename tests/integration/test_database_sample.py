@@ -85,7 +85,7 @@ class Scenario:
 
 
 @pytest.mark.parametrize("seed", [SEED + 1])
-@pytest.mark.parametrize("fault", exhaustive(FAULTS, keep=slice(2)))
+@pytest.mark.parametrize("fault", exhaustive(FAULTS, keep=slice(None, None, 3)))
 @pytest.mark.full(keep=1)
 def test_no_failed_request_loses_or_duplicates_anything(fault, seed, monkeypatch):
     send = ProcessConnection._request
