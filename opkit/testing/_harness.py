@@ -297,10 +297,18 @@ class Harness(Records, abc.ABC):
         self._raise_errors()
 
     def _hints(self, error: BaseException | None) -> list[str]:
-        """Return advice about the options that may prevent a failure."""
-        errors = _hints.with_causes([error, *(call.error for call in self._recorder.calls)])
-        hints = _hints.about_loads(self._code.modules(), errors)
-        return hints if self._real_io else hints + _hints.about_io(self._loops, errors)
+        """Return the likely causes of a failure, and the options that may prevent it."""
+        crashes = [crash for process in self._processes() if (crash := process.error()) not in (None, error)]
+        errors = _hints.with_causes([error, *crashes, *(call.error for call in self._recorder.calls)])
+        hints = [f"the operator has exited: {crash}" for crash in crashes]
+        hints += sorted({hint for loop in self._loops for hint in loop.hints})
+        with contextlib.suppress(Exception):  # this inspects arbitrary objects, and must not hide the failure
+            hints += _hints.about_loads(self._code.modules(), errors)
+        if not self._real_io:
+            hints += _hints.about_threads(self._loops, errors)
+        elif len(self._loops) > 1:
+            hints.append("replicas share global variables, so keep each one's connections in `memo`")
+        return hints
 
     def _add_hints(self, error: BaseException) -> None:
         if hints := [hint for hint in self._hints(error) if hint not in str(error)]:

@@ -14,7 +14,7 @@ from opkit.errors import ApiError
 from opkit.testing._callers import is_user_code, module_of, user_line
 from opkit.testing._load_once import remedy, second_load_hint
 from opkit.testing._search.fakes import reachable
-from opkit.testing._sockets import REAL_IO_REMEDY, RealSocket
+from opkit.testing._sockets import REAL_IO_REMEDY
 from opkit.testing._virtual_time import VirtualLoop
 
 _AWAITS = f"awaits a library's thread or other real work, {REAL_IO_REMEDY}"
@@ -33,10 +33,8 @@ def with_causes(errors: Iterable[BaseException | None]) -> list[BaseException]:
     return list(found.values())
 
 
-def about_io(loops: Sequence[VirtualLoop], errors: Sequence[BaseException]) -> list[str]:
-    """Return advice if a handler has tried I/O, or may have awaited a thread while virtual time passed."""
-    if refused := [str(error) for error in errors if isinstance(error, RealSocket)]:
-        return refused[:1]
+def about_threads(loops: Sequence[VirtualLoop], errors: Sequence[BaseException]) -> list[str]:
+    """Return advice if a handler may have awaited a thread while virtual time passed."""
     hints = [hint for loop in loops for task in loop.handler_calls if (hint := about_task(task))]
     if any(map(_is_timeout, errors)):
         hints.append(f"if a handler {_AWAITS}")

@@ -21,6 +21,9 @@ _REALLY_SLEEP = time.sleep
 # The real seconds of a shortened sleep. It is not zero, because the library may be polling for real work.
 _SHORTENED = 0.01
 
+# The same while other handlers run, for whose lock the library may be polling.
+_CONCURRENT = 0.1
+
 # The seconds for which a job really sleeps through `from time import sleep`. Existing tests may rely on them.
 _UNSHORTENED = 2.0
 
@@ -82,7 +85,8 @@ def _sleep(seconds: Any) -> None:
     elif job is not None and (virtual := thread_sleep.get()) is not None:
         virtual(seconds)
     elif is_library_code(frame.f_code.co_filename) and (job is not None or loop.has_real_io):
-        _sleep_briefly(seconds, _SHORTENED)
+        is_concurrent = loop.has_real_io and len(loop.handler_calls) > 1
+        _sleep_briefly(seconds, _CONCURRENT if is_concurrent else _SHORTENED)
     else:
         loop.fail(_forbidden(frame))
 

@@ -25,40 +25,41 @@ class RealSocket(OpkitError, NotImplementedError):
     """Report that a handler has used a socket or a subprocess through the virtual event loop."""
 
 
-def _refuse(action: str) -> NoReturn:
-    raise RealSocket(
-        f"{caller() or 'a handler'} tries to {action}, but the simulated operator has no network or subprocesses; "
-        f"{_REMEDY}, or {REAL_IO_REMEDY}"
-    )
-
-
 class LoopWithoutSockets(VirtualLoop):
     """Raise `RealSocket` for all I/O, instead of asyncio's `NotImplementedError` without a message."""
 
+    def _refuse(self, action: str) -> NoReturn:
+        message = (
+            f"{caller() or 'a handler'} tries to {action}, but the simulated operator has no network or subprocesses; "
+            f"{_REMEDY}, or {REAL_IO_REMEDY}"
+        )
+        self.hints = {message}  # a library may catch the error
+        raise RealSocket(message)
+
     async def getaddrinfo(self, host: Any, port: Any, **options: Any) -> NoReturn:
-        _refuse(f"connect to {host}:{port}")
+        self._refuse(f"connect to {host}:{port}")
 
     async def create_connection(self, protocol_factory: Any, host: Any = None, port: Any = None, **_: Any) -> NoReturn:
-        _refuse(f"connect to {host}:{port}" if host else "open a connection")
+        self._refuse(f"connect to {host}:{port}" if host else "open a connection")
 
     async def create_unix_connection(self, protocol_factory: Any, path: Any = None, **_: Any) -> NoReturn:
-        _refuse(f"connect to {path}")
+        self._refuse(f"connect to {path}")
 
     async def sock_connect(self, sock: socket.socket, address: Any) -> NoReturn:
         sock.close()
-        _refuse(f"connect to {_shown(address)}")
+        self._refuse(f"connect to {_shown(address)}")
 
     async def _open_socket(self, *arguments: Any, **options: Any) -> NoReturn:
-        _refuse("open a socket")
+        self._refuse("open a socket")
 
     async def _open_pipe(self, *arguments: Any, **options: Any) -> NoReturn:
-        _refuse("open a pipe")
+        self._refuse("open a pipe")
 
     async def _start_process(self, *arguments: Any, **options: Any) -> NoReturn:
-        _refuse("start a subprocess")
+        self._refuse("start a subprocess")
 
     def _watch_socket(self, *arguments: Any, **options: Any) -> NoReturn:
-        _refuse("wait for a socket")
+        self._refuse("wait for a socket")
 
     create_server = create_unix_server = create_datagram_endpoint = _open_socket
     sock_accept = sock_recv = sock_recv_into = sock_sendall = sock_sendto = _open_socket

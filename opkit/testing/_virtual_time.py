@@ -96,6 +96,8 @@ class VirtualLoop(asyncio.BaseEventLoop):
         self._suspensions: list[tuple[contextvars.ContextVar[Any], object, list[asyncio.Handle]]] = []
         self._interruptions: list[Callable[[], None]] = []
         self._idle_threads: list[Worker] = []
+        self.hints: set[str] = set()
+        """Advice to show if the test fails."""
         self.errors: list[BaseException] = []
         """The errors that must fail the test, such as calls of `time.sleep`."""
 

@@ -41,6 +41,16 @@ class Hold:
     """The place to report when the time is up, or `None` if the clock then just continues."""
     is_renewed: bool = False
     """Whether any real event starts the period again, until the timeout."""
+    hint: str = ""
+    """What a failing test reports if the clock has continued."""
+
+
+def _grace(wait: Wait, seconds: float, *, is_renewed: bool) -> Hold:
+    hint = (
+        f"virtual time continued after {wait.origin.line or wait.origin.module} had waited for {seconds:g} s of real "
+        "time; if that is real work, await it or its task in a handler, or its timeouts expire early"
+    )
+    return Hold((wait.origin, seconds), seconds, is_renewed=is_renewed, hint=hint)
 
 
 class Holds:
@@ -60,7 +70,7 @@ class Holds:
         """Yield the holds of these waits. The numbers of the calls and of `newest_work` show which began first."""
         unawaited = [wait for wait in background if wait.kind is Kind.REAL]
         for wait in unawaited:
-            yield Hold((wait.origin, _BACKGROUND), _BACKGROUND)
+            yield _grace(wait, _BACKGROUND, is_renewed=False)
         newest_work = max([newest_work, *(wait.number for wait in unawaited)])
         for call, waits in calls.items():
             for wait in waits:
@@ -70,13 +80,13 @@ class Holds:
         """Yield the holds of a call's wait. `has_work` says whether real work has begun during the call."""
         if wait.kind is Kind.REAL:
             line = wait.origin.line or wait.origin.module
-            if line not in self._expired:
+            if call not in self._expired:
                 yield Hold(wait.future, self._timeout, line)
                 yield Hold(call, self._timeout * _TIMEOUTS_PER_CALL, line)
         elif wait.kind in (Kind.UNKNOWN, Kind.LOCK) and has_work:
-            yield Hold((wait.origin, LIKELY), LIKELY, is_renewed=True)
+            yield _grace(wait, LIKELY, is_renewed=True)
         elif wait.kind is Kind.UNKNOWN:
-            yield Hold((wait.origin, _UNKNOWN), _UNKNOWN, is_renewed=True)
+            yield _grace(wait, _UNKNOWN, is_renewed=True)
         elif wait.kind is Kind.SLEEP and has_work and len(self._polls[call]) < _POLLS:
             self._polls[call].add(wait.number)
             yield Hold((call, wait.number), _POLL)
@@ -113,6 +123,6 @@ class Holds:
 
     def expire(self, holds: Sequence[Hold]) -> None:
         """Never wait for these holds again, and reset the periods of all others."""
-        self._expired.update(key for hold in holds for key in (hold.key, hold.line))
+        self._expired.update(hold.key for hold in holds)
         self._since.clear()
         self._last_event = self._waited

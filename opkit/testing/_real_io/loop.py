@@ -198,6 +198,7 @@ class RealIOLoop(VirtualLoop, asyncio.SelectorEventLoop):
         self._poll(0)
         if not self._ready:
             self._holds.expire(over)
+            self.hints.update(hold.hint for hold in over if hold.hint)
         return bool(self._ready)
 
     def _end_overdue_sleeps(self, background: list[Wait]) -> None:
@@ -214,8 +215,8 @@ class RealIOLoop(VirtualLoop, asyncio.SelectorEventLoop):
         seen = {task for task in tasks if getattr(task, "process", None) in self._ended}
         calls = {call: list(waits_of(task, seen)) for task, call in self.handler_calls.items()}
         background = [wait for task in tasks for wait in waits_of(task, seen)]
-        for call in self._thread_waits.copy().values():
-            if call in calls:  # its thread waits for the simulated server
+        for result, call in self._thread_waits.copy().items():
+            if call in calls and not result.done():  # its thread waits for the simulated server
                 background += calls.pop(call)
         return calls, background
 
@@ -287,6 +288,8 @@ class RealIOLoop(VirtualLoop, asyncio.SelectorEventLoop):
 
     def call_exception_handler(self, context: dict[str, Any]) -> None:
         """Report an unhandled error, unless it results from the end of a process."""
+        if self.is_closed():  # a destructor may call this even while the interpreter exits
+            return
         is_of_dead_future = getattr(context.get("future"), "process", None) in self._ended
         is_from_destructor = bool(self._ended) and "exception" not in context  # such as "Unclosed client session"
         if not (self._is_dead() or is_of_dead_future or is_from_destructor):

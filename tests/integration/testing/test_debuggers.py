@@ -14,12 +14,14 @@ import time
 
 import pytest
 
+from tests.support.sizes import exhaustive
+
 HANDLERS = """
 import anyio, kopf, opkit
 
 def inspect(name):
     breakpoint()
-    return None
+    return None  # before Python 3.13, pdb stops on this line
 
 {}
 """
@@ -40,7 +42,7 @@ LIMIT = 4
 ENVIRONMENT = {"PATH": os.environ["PATH"], "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "KUBECONFIG": os.devnull}
 
 
-@pytest.fixture(params=KINDS)
+@pytest.fixture(params=exhaustive(list(KINDS), keep=slice(2)))
 def arguments(request, tmp_path):
     (tmp_path / "handlers.py").write_text(HANDLERS.format(KINDS[request.param]))
     (tmp_path / "test_it.py").write_text(TEST)

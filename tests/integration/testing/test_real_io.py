@@ -346,6 +346,15 @@ def test_a_long_wait_fails_and_names_the_line(start, server):
         op.settle()
 
 
+def test_endless_real_work_fails(start, server):
+    async def reconcile():
+        while True:
+            await request(server, 0.02)
+
+    with pytest.raises(OpkitError, match="of real time"):
+        start(reconcile, real_timeout=0.1).drain()
+
+
 @pytest.mark.parametrize("seconds", [0, -1, "5", float("nan")])
 def test_an_invalid_timeout_is_rejected(start, seconds):
     with pytest.raises(ValueError, match="real_timeout must be a positive number"):
@@ -493,3 +502,20 @@ def test_a_refused_connection_names_the_option(start, server):
 
     with pytest.raises(NotSettled, match=r"tries to connect.*real_io=True"):
         start(reconcile, real_io=False).settle()
+
+
+def test_a_failed_startup_is_named(start, registry, server):
+    @opkit.startup(registry=registry)
+    async def listen():
+        await asyncio.start_server(print, *server.server_address)
+
+    with pytest.raises(NotSettled, match=r"has exited.*address already in use"), start(lambda: None) as op:
+        op.settle()
+
+
+def test_a_failure_names_a_wait_for_which_the_clock_has_continued(start):
+    async def reconcile():
+        await asyncio.Event().wait()
+
+    with pytest.raises(NotSettled, match=r"continued after reconcile \(test_real_io.py:\d+\) had waited"):
+        start(reconcile).settle()
