@@ -12,8 +12,8 @@ from opkit._apiserver.webhooks.exchange import TIMED_OUT
 from opkit._runtime.handlers.stacks import frames_of_task, is_opkit_code
 from opkit.errors import ApiError
 from opkit.testing._callers import is_user_code, module_of, user_line
+from opkit.testing._fakes import reachable
 from opkit.testing._load_once import remedy, second_load_hint
-from opkit.testing._search.fakes import reachable
 from opkit.testing._sockets import REAL_IO_REMEDY
 from opkit.testing._virtual_time import VirtualLoop
 

@@ -17,7 +17,7 @@ from _pytest._io.saferepr import saferepr
 
 from opkit._crd.library_objects import is_library_object, library_json
 from opkit._crd.objects import Object
-from opkit.testing._search.fakes import Path, members_of
+from opkit.testing._fakes import Path, members_of
 
 _ADDRESS = re.compile(r" at 0x[0-9a-f]+| id='\d+'")
 _MAX_FIELDS = 2000

@@ -25,9 +25,9 @@ from opkit._crd.type_caches import clear_type_caches
 from opkit._registry.loader.imported import imports_of
 from opkit._registry.loader.source_files import file_of, source_of
 from opkit.testing._callers import is_user_code
+from opkit.testing._fakes import members_of
 from opkit.testing._harness import Harness
 from opkit.testing._search import assertions, summary
-from opkit.testing._search.fakes import members_of
 from opkit.testing._search.run import Run
 from opkit.testing._search.search import OUTLIVING, NotSearched, Search
 from opkit.testing._search.timeouts import Timeouts

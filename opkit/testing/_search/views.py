@@ -24,8 +24,8 @@ from unittest import mock
 import pytest
 
 from opkit.testing._callers import is_user_code
+from opkit.testing._fakes import Member, Path, members_of, reachable
 from opkit.testing._search.calls import FakeCall, fields_of, without_repeats
-from opkit.testing._search.fakes import Member, Path, members_of, reachable
 from opkit.testing._search.tracer import Tracer, View
 
 T = TypeVar("T")
