@@ -9,7 +9,7 @@ from types import FrameType
 from opkit.testing._callers import module_of
 
 # pdb, ipdb and pudb build on bdb. VS Code's debugpy and PyCharm build on pydevd.
-_PACKAGES = ("bdb", "pdb", "pydevd", "_pydev", "debugpy")
+_MODULE_PREFIXES = ("bdb.", "pdb.", "debugpy.", "pydevd", "_pydev")
 
 # A trace function proves nothing: coverage tools set one too, and newer debuggers don't.
 _WAITING = frozenset({"dispatch_line", "dispatch_return", "interaction", "do_wait_suspend", "wait_for_client"})
@@ -17,7 +17,7 @@ _WAITING = frozenset({"dispatch_line", "dispatch_return", "interaction", "do_wai
 
 def is_debugger(frame: FrameType) -> bool:
     """Return whether a frame belongs to a debugger."""
-    return module_of(frame).startswith(_PACKAGES)
+    return f"{module_of(frame)}.".startswith(_MODULE_PREFIXES)
 
 
 def is_debugging() -> bool:

@@ -10,6 +10,7 @@ import pytest
 import urllib3
 
 import opkit
+from opkit.errors import OpkitError
 
 
 @pytest.fixture(params=[False, True], ids=["default", "real_io"])
@@ -61,6 +62,13 @@ def retry():
 
     assert run(reconcile) == [("success", 0)]
     assert (library.sleep, time.sleep, time.monotonic) == originals
+
+
+def test_a_module_for_disruption_budgets_is_not_taken_for_pdb(run):
+    module = {"__name__": "pdb_handlers", "time": time}
+    exec(compile("def reconcile(): time.sleep(0.01)", "pdb_handlers.py", "exec"), module)
+    with pytest.raises(OpkitError, match=r"calls time\.sleep"):
+        run(module["reconcile"])
 
 
 def test_a_thread_can_work_for_three_seconds(run):
