@@ -86,7 +86,7 @@ class RealIOLoop(VirtualLoop, asyncio.SelectorEventLoop):
         self._ended: set[object] = set()
         self._is_unwinding = False
         self._has_unclosed_clients = False
-        warnings.filters.insert(0, _IGNORE_UNCLOSED)  # type: ignore[attr-defined]
+        self._cleanups = contextlib.ExitStack()
         self.set_task_factory(
             lambda loop, call, **options: RecordedTask(self.next_number(), call, loop=loop, **options)
         )
@@ -262,6 +262,7 @@ class RealIOLoop(VirtualLoop, asyncio.SelectorEventLoop):
             context.run(self._release)
 
     def _release(self) -> None:
+        self._cleanups.enter_context(_ignoring_unclosed())
         # A blocking client may serve the next test too, as from a fixture or a module that the test imports.
         self._has_unclosed_clients |= self.resources.release(only_async=self.is_test_over)
         for transport in list(self._transports.values()):
@@ -305,8 +306,19 @@ class RealIOLoop(VirtualLoop, asyncio.SelectorEventLoop):
         self._holds = Holds(self._real_timeout)
         if self._has_unclosed_clients or len(self._ended) > 1:
             gc.collect()
+        self._cleanups.close()
+
+
+@contextlib.contextmanager
+def _ignoring_unclosed() -> Iterator[None]:
+    """Ignore `ResourceWarning` during a `with` block. Unlike those of `catch_warnings`, these blocks may overlap."""
+    filters: Any = warnings.filters
+    filters.insert(0, _IGNORE_UNCLOSED)
+    try:
+        yield
+    finally:
         with contextlib.suppress(ValueError):  # the test has reset the filters
-            warnings.filters.remove(_IGNORE_UNCLOSED)  # type: ignore[attr-defined]
+            filters.remove(_IGNORE_UNCLOSED)
 
 
 def _too_long(hold: Hold) -> RealSleep:

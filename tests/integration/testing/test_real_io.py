@@ -9,6 +9,7 @@ import socket
 import socketserver
 import subprocess
 import threading
+import warnings
 
 import aiohttp.web
 import anyio
@@ -273,6 +274,24 @@ async def send():
     assert results(op) == [("success", 0)]
 
 
+@pytest.mark.full
+def test_a_background_task_wakes_up_for_a_handler_that_waits_for_it(start):
+    released = threading.Event()
+
+    async def release():
+        await asyncio.sleep(1)
+        released.set()
+
+    async def reconcile():
+        task = asyncio.create_task(release())
+        await anyio.to_thread.run_sync(released.wait, 60)
+        await task
+
+    op = start(reconcile)
+    op.drain()
+    assert results(op) == [("success", 0)]
+
+
 def test_background_tasks_serve_a_handler_and_let_time_pass(start, registry, server):
     jobs = asyncio.Queue()
 
@@ -390,6 +409,18 @@ def test_a_restart_ends_the_connections_and_servers_of_the_operator_only(start, 
     assert results(op) == [("success", 0)] * 2
     op.restart(kill=True)
     eventually(lambda: not server.clients)
+
+
+def test_leaks_are_reported_except_between_a_restart_and_the_end_of_the_test(start):
+    with warnings.catch_warnings(record=True, action="always") as reported:
+        with start(lambda: None) as op:
+            op.drain()
+            warnings.warn("running", ResourceWarning, stacklevel=1)
+            op.restart(kill=True)
+            warnings.warn("killed", ResourceWarning, stacklevel=1)
+            op.restart()
+        warnings.warn("closed", ResourceWarning, stacklevel=1)
+    assert [str(warning.message) for warning in reported] == ["running", "closed"]
 
 
 def test_only_blocking_connections_outlast_the_test(start, server):
