@@ -82,7 +82,6 @@ class Job:
         self._may_run, self._parked = threading.Lock(), threading.Lock()
         self._may_run.acquire()
         self._parked.acquire()
-        self._answer: concurrent.futures.Future[Any] | None = None
         self._thread: Worker | None = None
 
     def resume_thread(self) -> None:

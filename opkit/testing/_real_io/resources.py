@@ -213,12 +213,12 @@ def _open_sockets() -> set[_Socket]:
 
 
 @contextlib.contextmanager
-def borrowed(descriptor: int) -> Iterator[socket.socket]:
+def borrowed(descriptor: int) -> Iterator[socket.SocketType]:
     """Yield a socket object for a file descriptor, and leave it open. Raises `OSError` if that is no socket."""
     # With this flag, Python does not apply `socket.setdefaulttimeout` to the descriptor.
     sock = socket.SocketType(type=socket.SOCK_STREAM | getattr(socket, "SOCK_NONBLOCK", 0), fileno=descriptor)
     try:
-        yield sock  # type: ignore[misc]
+        yield sock
     finally:
         sock.detach()
 
