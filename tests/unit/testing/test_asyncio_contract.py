@@ -1,7 +1,7 @@
 """
 Test the private asyncio attributes that virtual time depends on.
 
-A failure means that this Python version has changed them: adapt `opkit.testing._virtual_time`.
+A failure means that this Python version has changed them: adapt `opkit.testing._virtual_time` or `_real_io`.
 """
 
 import ast
@@ -12,6 +12,8 @@ from pathlib import Path
 import pytest
 
 from opkit.testing import _virtual_time as virtual
+from opkit.testing._real_io import futures as real_futures
+from opkit.testing._real_io import loop as real_loop
 
 USED = {
     "loop": {
@@ -24,7 +26,19 @@ USED = {
         "_timer_handle_cancelled",
     },
     "handle": {"_callback", "_cancelled", "_context", "_run"},
-    "timer": {"_cancelled", "_scheduled", "_when"},
+    "timer": {"_args", "_cancelled", "_scheduled", "_when"},
+    "selector loop": {
+        "_add_reader",
+        "_add_writer",
+        "_make_subprocess_transport",
+        "_process_events",
+        "_selector",
+        "_start_serving",
+        "_transports",
+        "_write_to_self",
+    },
+    "task": {"_fut_waiter"},
+    "gather": {"_children"},
 }
 
 
@@ -34,9 +48,20 @@ def changed(what):
 
 @pytest.fixture
 def parts():
-    """Yield a plain event loop with one ready callback and one timer."""
+    """Yield a plain event loop with one ready callback and one timer, and a selector loop with one task."""
     loop = asyncio.BaseEventLoop()
-    yield {"loop": loop, "handle": loop.call_soon(print), "timer": loop.call_at(7.0, print)}
+    selector_loop = asyncio.SelectorEventLoop()
+    task = selector_loop.create_task(asyncio.sleep(0))
+    yield {
+        "loop": loop,
+        "handle": loop.call_soon(print),
+        "timer": loop.call_at(7.0, print),
+        "selector loop": selector_loop,
+        "task": task,
+        "gather": asyncio.gather(task),
+    }
+    selector_loop.run_until_complete(task)
+    selector_loop.close()
     loop.close()
 
 
@@ -45,8 +70,9 @@ def test_private_attribute_exists(parts, part, name):
     assert hasattr(parts[part], name), changed(f"a {part} has no {name}")
 
 
-def test_every_private_attribute_in_use_is_listed(parts):
-    tree = ast.parse(Path(virtual.__file__).read_text())
+@pytest.mark.parametrize("module", [virtual, real_loop, real_futures])
+def test_every_private_attribute_in_use_is_listed(parts, module):
+    tree = ast.parse(Path(module.__file__).read_text())
     names = {node.attr for node in ast.walk(tree) if isinstance(node, ast.Attribute)}
     names |= {node.name for node in ast.walk(tree) if isinstance(node, ast.FunctionDef)}
     private = {name for name in names if name.startswith("_") and not name.startswith("__")}

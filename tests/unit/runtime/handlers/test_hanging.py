@@ -16,6 +16,14 @@ async def hang(name):
         await asyncio.sleep(1e6)
 
 
+async def hang_in_generator():
+    async def pages():
+        yield await asyncio.sleep(1e6)
+
+    async for _ in pages():
+        pass
+
+
 def hang_in_thread(cluster):
     for _ in range(10):
         cluster.list("nodes")
@@ -91,6 +99,15 @@ def test_a_poll_for_all_objects_times_out(event_injector, registry, caplog, is_d
     assert len(polls) == count
     assert ("took longer than 600 s" in caplog.text) == is_declared
     assert ["use_defaults" in message for message in long_runs(caplog)] == [not is_declared]
+
+
+def test_a_long_run_names_the_line_of_an_async_generator(event_injector, registry, caplog):
+    opkit.reconcile(APPS, registry=registry)(hang_in_generator)
+    op = event_injector(registry)
+    op.add("apps", "stuck")
+    op.advance(301)
+    (message,) = long_runs(caplog)
+    assert "in pages, `yield await asyncio.sleep(1e6)`" in message
 
 
 @pytest.mark.rule("25.1", "25.7")

@@ -1,5 +1,6 @@
 """Call `check_schema` with its options, unusable input, typed resources, webhooks and kopf handlers."""
 
+import functools
 import logging
 import socket
 import subprocess
@@ -217,7 +218,8 @@ def test_an_example_without_an_effect_does_not_pass(event_injector, reconcile, o
         start(event_injector, SCHEMA, reconcile, options=options).check_schema(EXAMPLE)
 
 
-def test_a_connection_to_a_real_service_stops_the_check(event_injector, monkeypatch):
+@pytest.mark.parametrize("real_io", [False, True])
+def test_a_connection_to_a_real_service_stops_the_check(event_injector, monkeypatch, real_io):
     def reconcile():
         with socket.socket() as connection:
             connection.connect(("192.0.2.1", 443))
@@ -225,7 +227,7 @@ def test_a_connection_to_a_real_service_stops_the_check(event_injector, monkeypa
     addresses = []
     monkeypatch.setattr(socket.socket, "connect", lambda _, address: addresses.append(address))  # sends nothing
     with pytest.raises(ValueError, match=r"connects to 192\.0\.2\.1:443; mock that"):
-        start(event_injector, SCHEMA, reconcile).check_schema(EXAMPLE)
+        start(functools.partial(event_injector, real_io=real_io), SCHEMA, reconcile).check_schema(EXAMPLE)
     assert len(addresses) == 1
 
 
