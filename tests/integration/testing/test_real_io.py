@@ -212,8 +212,13 @@ async def {name}(**_):
     assert {file.stem for file in tmp_path.glob("*.done")} == decorators.keys()
 
 
-def test_a_handler_waits_for_the_lock_of_one_that_sleeps(start, server):
-    lock = asyncio.Lock()
+@pytest.mark.parametrize(
+    "make_lock",
+    [asyncio.Lock, anyio.Lock, lambda: anyio.Semaphore(1), lambda: anyio.CapacityLimiter(1)],
+    ids=["asyncio", "anyio lock", "anyio semaphore", "anyio limiter"],
+)
+def test_a_handler_waits_for_the_lock_of_one_that_sleeps(start, server, make_lock):
+    lock = make_lock()
 
     async def reconcile():
         async with lock:
@@ -411,7 +416,7 @@ def test_a_restart_ends_the_connections_and_servers_of_the_operator_only(start, 
     eventually(lambda: not server.clients)
 
 
-def test_leaks_are_reported_except_between_a_restart_and_the_end_of_the_test(start):
+def test_leaks_are_reported_except_between_a_restart_and_the_closing_of_the_injector(start):
     with warnings.catch_warnings(record=True, action="always") as reported:
         with start(lambda: None) as op:
             op.drain()
@@ -420,7 +425,8 @@ def test_leaks_are_reported_except_between_a_restart_and_the_end_of_the_test(sta
             warnings.warn("killed", ResourceWarning, stacklevel=1)
             op.restart()
         warnings.warn("closed", ResourceWarning, stacklevel=1)
-    assert [str(warning.message) for warning in reported] == ["running", "closed"]
+    # The garbage of earlier tests may be collected meanwhile.
+    assert {str(warning.message) for warning in reported} & {"running", "killed", "closed"} == {"running", "closed"}
 
 
 def test_only_blocking_connections_outlast_the_test(start, server):
