@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Collection
+from collections.abc import Collection
 from typing import TYPE_CHECKING
 
-from opkit._core.api.resource import Resource, ResourceSelector
+from opkit._core.api.resource import ResourceSelector
+from opkit._core.config.switches import Switches
 from opkit._crd.objects import resource_args_of
 
 if TYPE_CHECKING:
@@ -21,10 +22,11 @@ ResourceName = str | Collection[str] | type
 """A resource as decorators name it: a string such as `"deployments.apps"`, a tuple of its parts, or a typed class."""
 
 
-class Internals:
+class Internals(Switches):
     """Expose an operator's components. Read them in the event loop's thread, and don't modify them."""
 
     def __init__(self, counters: Counters) -> None:
+        super().__init__()
         self.counters = counters
         self.manager: Manager | None = None
         """The manager that runs the operator's components, or `None` until `Operator.run` is called."""
@@ -32,12 +34,6 @@ class Internals:
         """The host of the operator's admission and conversion webhooks, if it has any."""
         self.installation = os.environ.get("OPKIT_INSTALLATION") or None
         """The name from a generated Deployment, which tells operators with the default `settings.name` apart."""
-        self.is_only_operator = False
-        """Whether no other operator can use the cluster, as in a test."""
-        self.must_send: Callable[[str, Resource], bool] = lambda verb, resource: False
-        """A function that returns whether to send a request that the cache could save, for a test's fault."""
-        self.must_send_list: Callable[[Resource], bool] = lambda resource: False
-        """A function that returns whether a test expects a list to fail, so that no watch may replace it."""
 
     @property
     def queue_client(self) -> QueueClient | None:

@@ -374,9 +374,7 @@ class Operator:
             give_up=self._on_stuck,
             webhooks=self._internals.webhooks,
             installation=self._internals.installation,
-            is_only_operator=self._internals.is_only_operator,
-            must_send=self._internals.must_send,
-            must_send_list=self._internals.must_send_list,
+            switches=self._internals,
         )
         # Another thread or a signal may have called `stop` before the manager existed.
         if self._stop_called:

@@ -140,8 +140,9 @@ class Process:
         )
         self.operator._internals.installation = installation or None
         self.operator._internals.is_only_operator = not production_pruning and installation is None
-        self.operator._internals.must_send = lambda verb, resource: cluster.has_injected_fault(verb, resource)
-        self.operator._internals.must_send_list = lambda resource: cluster.has_injected_error("list", resource)
+        self.operator._internals.must_send = lambda verb, resource: (
+            cluster.has_injected_error(verb, resource) if verb == "list" else cluster.has_injected_fault(verb, resource)
+        )
         if self.operator.plan.kopf_handlers:
             loop.number_tasks()  # kopf keeps its tasks in sets
         self._before = asyncio.all_tasks(loop)

@@ -19,6 +19,8 @@ class Defaults:
     """Whether a reconcile handler is called although its `when=` has raised an exception."""
     adopts_existing: bool
     """Whether an object can become a child without a record that it was one."""
+    records_origin: bool
+    """Whether every child gets `opkit/origin`, also from `cluster.apply`, so that this alone identifies it."""
     recognizes_clones: bool
     """Whether an owner that is restored into another namespace owns the children that were restored with it."""
     allows_ineffective_retain: bool
@@ -30,6 +32,8 @@ class Defaults:
     """Whether `cluster.list` covers all namespaces in the handler of a namespaced object."""
     imports_without_mark: bool
     """Whether an ID that opkit has not recorded gives an object the right to delete its external resource."""
+    requires_complete_lists: bool
+    """Whether even the creator of an external resource must allow for its users in a namespace that it can't list."""
     limits_collector_wait: bool
     """Whether a finalizer that has long waited for the garbage collector creates its dependent anyway."""
     annotated_bodies_are_dicts: bool
@@ -48,12 +52,14 @@ UNDECLARED = Defaults(
     version=None,
     runs_if_when_raises=True,
     adopts_existing=True,
+    records_origin=False,
     recognizes_clones=False,
     allows_ineffective_retain=True,
     handler_timeout=None,
     limits_client_requests=False,
     lists_all_namespaces=True,
     imports_without_mark=True,
+    requires_complete_lists=False,
     limits_collector_wait=True,
     annotated_bodies_are_dicts=True,
     generates_doubtful_crds=True,
@@ -65,12 +71,14 @@ NEWEST = Defaults(
     version="0.4",
     runs_if_when_raises=False,
     adopts_existing=False,
+    records_origin=True,
     recognizes_clones=True,
     allows_ineffective_retain=False,
     handler_timeout=600.0,
     limits_client_requests=True,
     lists_all_namespaces=False,
     imports_without_mark=False,
+    requires_complete_lists=True,
     limits_collector_wait=False,
     annotated_bodies_are_dicts=False,
     generates_doubtful_crds=False,

@@ -7,8 +7,7 @@ import enum
 from collections.abc import Collection
 
 from opkit._core.api.children import obsolete_label_value
-from opkit._core.config.defaults import UNDECLARED, Defaults
-from opkit._runtime.children.marks import RELEASED, RETAINED, Marks, Relation
+from opkit._runtime.children.marks import RELEASED, RETAINED, UNDECLARED_RULES, Marks, OwnershipRules, Relation
 
 _SAME_NAME = (Relation.OWNER, Relation.PREDECESSOR)
 
@@ -44,14 +43,14 @@ class ChildOptions:
     is_cross_namespace: bool = False
     controls: bool = True
     """Whether the owner is to be the controlling one."""
-    defaults: Defaults = UNDECLARED
+    rules: OwnershipRules = UNDECLARED_RULES
 
     @property
     def needs_marks_to_adopt(self) -> bool:
         """Return whether an existing object needs the marks in order to be adopted."""
         if self.adopt is not None:
             return not self.adopt
-        return self.holds_data or self.is_create_only or (self.controls and not self.defaults.adopts_existing)
+        return self.holds_data or self.is_create_only or (self.controls and not self.rules.adopts_existing)
 
     @property
     def usual_action(self) -> WriteAction:
@@ -69,8 +68,8 @@ def decide_write(marks: Marks, options: ChildOptions, is_terminating: bool | Non
     else:
         is_attached = marks.has_reference and (marks.controller is Relation.OWNER or not options.controls)
         is_ours = is_attached or marks.synced_for in _SAME_NAME or marks.controller in _SAME_NAME
-    needs_proof = options.adopt is False or not options.defaults.adopts_existing
-    if not is_ours or (marks.may_be_other_kind and needs_proof):
+    requires_ownership_record = options.adopt is False or not options.rules.adopts_existing
+    if not is_ours or (marks.may_be_other_kind and requires_ownership_record):
         return _decide_foreign(marks, options, is_terminating)
     if _stays_kept(marks, options):
         return WriteAction.RELEASE
@@ -82,7 +81,7 @@ def decide_write(marks: Marks, options: ChildOptions, is_terminating: bool | Non
 def _decide_foreign(marks: Marks, options: ChildOptions, is_terminating: bool | None) -> WriteAction:
     if options.is_cross_namespace or options.adopt is False:
         return WriteAction.REJECT
-    if not (options.adopt or options.defaults.adopts_existing or marks.is_applied_without_marks):
+    if not (options.adopt or options.rules.adopts_existing or marks.is_applied_without_marks):
         return WriteAction.REJECT
     if marks.is_from_other_namespace and options.controls and not options.adopt:
         return WriteAction.REJECT
@@ -126,7 +125,7 @@ def _decide_detached(marks: Marks, options: ChildOptions, is_terminating: bool |
 
 def _may_be_released(marks: Marks, options: ChildOptions) -> bool:
     """Return whether an unowned child may have been released, as opposed to restored or orphaned."""
-    if marks.is_origin_reverted and not options.defaults.adopts_existing:
+    if marks.is_origin_reverted and options.rules.records_origin:
         return True  # the rollback may have removed a user's `opkit/keep`, which holds even with `adopt=True`
     has_lost_reference = marks.synced_for is Relation.OWNER and (marks.is_origin_reverted or not marks.is_restored)
     return options.needs_marks_to_adopt and has_lost_reference

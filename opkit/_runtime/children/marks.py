@@ -48,6 +48,22 @@ class Relation(enum.Enum):
     OTHER = enum.auto()
 
 
+class OwnershipRules(NamedTuple):
+    """Hold the options that decide which existing objects are an owner's children. `Defaults` describes each."""
+
+    adopts_existing: bool
+    records_origin: bool
+    recognizes_clones: bool
+
+    @classmethod
+    def of(cls, defaults: Defaults) -> OwnershipRules:
+        """Return the rules that a set of defaults selects."""
+        return cls(defaults.adopts_existing, defaults.records_origin, defaults.recognizes_clones)
+
+
+UNDECLARED_RULES = OwnershipRules.of(UNDECLARED)
+
+
 class Provenance(NamedTuple):
     """Hold the parts of the annotation `opkit/origin`."""
 
@@ -99,15 +115,17 @@ class Marks:
     """Whether the operator has applied it before, without recording an owner."""
 
 
-def read_marks(live: Raw, operator: str, owner: Raw, defaults: Defaults = UNDECLARED, manager: str = "") -> Marks:
+def read_marks(
+    live: Raw, operator: str, owner: Raw, rules: OwnershipRules = UNDECLARED_RULES, manager: str = ""
+) -> Marks:
     """
     Read an object's marks. Those of a cached body, which lacks `managedFields`, never justify a deletion.
 
-    `defaults` and the field manager matter only for a write. Pruning relies on nothing that they add.
+    The rules and the field manager matter only for a write. Pruning relies on nothing that they add.
     """
     provenance = _provenance_of(live)
     is_copy = provenance is None and annotation_of(live, PROVENANCE_ANNOTATION) is not None
-    if is_copy and defaults.recognizes_clones:
+    if is_copy and rules.recognizes_clones:
         provenance = _provenance_of_clone(live, operator, owner)
     marks = Marks(
         controller=_relation_of_reference(controller_of(live), owner),
@@ -124,7 +142,7 @@ def read_marks(live: Raw, operator: str, owner: Raw, defaults: Defaults = UNDECL
         if provenance is not None or not is_copy:
             _add_own_applies(marks, live, operator, manager)
     if provenance is None:
-        if not (is_copy and defaults.recognizes_clones and marks.controller is Relation.NONE):
+        if not (is_copy and rules.recognizes_clones and marks.controller is Relation.NONE):
             marks.synced_for = _synced_by_earlier_release(marks, live, owner)
         return marks
     recorded = _relation_of_provenance(provenance, live, owner)
@@ -139,7 +157,7 @@ def read_marks(live: Raw, operator: str, owner: Raw, defaults: Defaults = UNDECL
         if not marks.is_from_other_namespace and marks.keep is None:
             marks.keep = RETAINED  # nothing else has the label where a reference is possible
     has_second_mark = marks.group or marks.keep is not None or marks.is_from_other_namespace or marks.has_reference
-    if provenance.operator == operator and (has_second_mark or not defaults.adopts_existing):
+    if provenance.operator == operator and (has_second_mark or rules.records_origin):
         marks.synced_for = recorded
     return marks
 

@@ -58,11 +58,11 @@ class Ownership:
     @property
     def may_record_origin(self) -> bool:
         """Return whether this is a `cluster.apply` whose child needs `opkit/origin` to be adopted after a restore."""
-        return self.options.group is None and self.options.controls and not self.options.defaults.adopts_existing
+        return self.options.group is None and self.options.controls and self.options.rules.records_origin
 
     def marks_of(self, child: Raw, operator: str) -> Marks:
         """Read the marks of a stored child."""
-        return read_marks(child, operator, self.owner, self.options.defaults, self.manager)
+        return read_marks(child, operator, self.owner, self.options.rules, self.manager)
 
     def with_origin(self, manifest: Raw, action: WriteAction = WriteAction.OWN, stored: Marks | None = None) -> Raw:
         """Return the manifest of a `cluster.apply` with `opkit/origin` if the child needs it, and otherwise without."""

@@ -88,7 +88,7 @@ class Pruner:
             other_controllers=self.parent.other_controllers(marks),
             holds_data=resource.kind_key in DATA_KINDS,
             may_be_shared=state.has_default_name and may_be_claimed and not state.was_synced(child),
-            is_only_operator=state.is_only_operator,
+            is_only_operator=state.switches.is_only_operator,
             is_exempt=is_deleting(child) or self.is_listed(resource, child),
         )
 

@@ -22,7 +22,7 @@ from opkit._core.bounded_dict import BoundedDict
 from opkit._core.config.defaults import NEWEST, DefaultsInEffect
 from opkit._core.safe_text import escape_line
 from opkit._runtime.children.decisions import PruneAction, WriteAction, decide_write
-from opkit._runtime.children.marks import RELEASED, Marks, Relation
+from opkit._runtime.children.marks import RELEASED, Marks, OwnershipRules, Relation
 from opkit._runtime.children.ownership import Ownership
 from opkit.errors import AlreadyOwned, ApiError
 
@@ -54,11 +54,7 @@ def rejection(live: Raw, marks: Marks, ownership: Ownership) -> AlreadyOwned:
     else:
         remedy = f"give the child another name or, if that owner is gone, remove the label {OWNER_LABEL}"
         detail = f"belongs to {recorded}; {remedy}, and pass adopt=True"
-    if (
-        not ownership.options.defaults.adopts_existing
-        and marks.provenance is None
-        and marks.controller is Relation.NONE
-    ):
+    if ownership.options.rules.records_origin and marks.provenance is None and marks.controller is Relation.NONE:
         mark = f"{PROVENANCE_ANNOTATION}={ownership.origin_of(live, '')}"
         detail += f". If it is this owner's, as after kubectl replace, annotate it with {mark}"
     return AlreadyTaken(f"{describe(live)} already exists, and {detail}", details={"name": metadata(live).get("name")})
@@ -78,7 +74,9 @@ def advise(defaults: DefaultsInEffect, action: WriteAction, live: Raw, ownership
     """Return how to get the result of the newest defaults, the first time that it differs from an action."""
     if action is WriteAction.OWN or defaults.values is NEWEST:
         return ""
-    newer = dataclasses.replace(ownership, options=dataclasses.replace(ownership.options, defaults=NEWEST))
+    newer = dataclasses.replace(
+        ownership, options=dataclasses.replace(ownership.options, rules=OwnershipRules.of(NEWEST))
+    )
     marks = newer.marks_of(live, operator)
     newer_action = decide_write(marks, newer.options, is_deleting(ownership.owner))
     if newer_action is action:

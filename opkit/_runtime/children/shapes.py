@@ -177,7 +177,7 @@ def find_unchanged_apply(
         empty["metadata"]["ownerReferences"] = [ownership.reference]
         return ownership.with_origin(empty, stored=ownership.marks_of(child, executor.state.author.operator)), ownership
 
-    marks_key = (ownership.options.adopt, ownership.options.defaults.adopts_existing)
+    marks_key = (ownership.options.adopt, ownership.options.rules)
     shapes = ShapeComparison(executor, ownership.owner, ownership.reference)
     return shapes.find_unchanged(resource, {**manifest, "metadata": meta}, marks_key, add_marks)
 

@@ -10,6 +10,7 @@ from typing import NamedTuple
 from opkit._core.api.body import Raw, identity
 from opkit._core.api.resource import Resource
 from opkit._core.config.defaults import DefaultsInEffect
+from opkit._core.config.switches import Switches
 from opkit._runtime.apply.state import ApplyState, bounded
 from opkit._runtime.children.lifetimes import Lifetime
 from opkit._runtime.children.marks import Marks
@@ -35,12 +36,9 @@ class ChildrenState:
     author: Author = dataclasses.field(default_factory=Author)
     defaults: DefaultsInEffect = dataclasses.field(default_factory=DefaultsInEffect)
     now: Callable[[], float] = time.monotonic
+    switches: Switches = dataclasses.field(default_factory=Switches)
     has_default_name: bool = False
     """Whether another operator may have the same name and field managers."""
-    is_only_operator: bool = False
-    """Whether a test has declared that none has."""
-    must_send: Callable[[str, Resource], bool] = lambda verb, resource: False
-    """A function that returns whether a test needs even the requests that the cache could save."""
     has_name_conflict: bool = False
     """Whether such an operator has claimed a child."""
     reports: Reports = dataclasses.field(default_factory=Reports)

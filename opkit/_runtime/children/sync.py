@@ -23,7 +23,7 @@ from opkit._runtime.children.executor import Executor
 from opkit._runtime.children.failures import Failures
 from opkit._runtime.children.listed import Listed, pack, unpack
 from opkit._runtime.children.manifests import add_owner, manifest_of, owner_reference
-from opkit._runtime.children.marks import Marks, Relation, is_cross_namespace
+from opkit._runtime.children.marks import Marks, OwnershipRules, Relation, is_cross_namespace
 from opkit._runtime.children.ownership import Ownership, has_same_marks
 from opkit._runtime.children.parent import Parent
 from opkit._runtime.children.pruning import Pruner
@@ -210,7 +210,7 @@ class ChildSync:
             is_create_only=listed.is_create_only,
             is_retained=listed.is_retained or KEEP_ANNOTATION in (meta.get("annotations") or ()),
             is_cross_namespace=parent.crosses_namespaces and is_cross_namespace(parent.raw, manifest),
-            defaults=self._state.defaults.values,
+            rules=OwnershipRules.of(self._state.defaults.values),
         )
         if not options.is_cross_namespace:
             add_owner(manifest, parent.raw, self._reference)

@@ -83,7 +83,7 @@ class DeletionEvidence:
     owners: Sequence[Peer] = ()
     gaps: Sequence[Gap] = ()
     is_stored_by_operator: bool = False
-    needs_proof: bool = False
+    requires_complete_lists: bool = False
 
 
 def decide_creation(absence: Absence, *, adopt: bool, has_find: bool) -> CreateAction:
@@ -96,12 +96,12 @@ def decide_creation(absence: Absence, *, adopt: bool, has_find: bool) -> CreateA
     return CreateAction.WAIT_FOR_STATUS if absence is Absence.NOT_RESTORED else CreateAction.CREATE
 
 
-def decide_adoption(usage: Usage, *, is_creator: bool, needs_proof: bool) -> AdoptAction:
+def decide_adoption(usage: Usage, *, is_creator: bool, requires_complete_lists: bool) -> AdoptAction:
     """Return whether to store a result of `find`. `is_creator` means that the object has tried to create a resource."""
     if usage.holders:
         return AdoptAction.STORE_IF_OWN
     gaps = open_gaps(usage.gaps)
-    if not gaps or (is_creator and all(_is_final(gap, even_if_exists=not needs_proof) for gap in gaps)):
+    if not gaps or (is_creator and all(_is_final(gap, even_if_exists=not requires_complete_lists) for gap in gaps)):
         return AdoptAction.STORE
     return AdoptAction.RETRY
 
@@ -114,11 +114,11 @@ def decide_deletion(evidence: DeletionEvidence) -> DeleteAction:
         return DeleteAction.KEEP
     is_creator = evidence.phase is Phase.CREATED
     gaps = open_gaps(evidence.gaps)
-    if not all(_is_final(gap, even_if_exists=is_creator and not evidence.needs_proof) for gap in gaps):
+    if not all(_is_final(gap, even_if_exists=is_creator and not evidence.requires_complete_lists) for gap in gaps):
         return DeleteAction.RETRY
     if gaps and not is_creator:  # its creator may be in that namespace
         return DeleteAction.KEEP
-    if evidence.needs_proof and not all(gap.is_cached for gap in gaps):  # it may have been handed over
+    if evidence.requires_complete_lists and not all(gap.is_cached for gap in gaps):  # it may have been handed over
         return DeleteAction.KEEP
     return DeleteAction.DELETE_IF_FOUND if evidence.owners else DeleteAction.DELETE
 

@@ -59,7 +59,7 @@ class EvidenceReader:
             crd=await self.crd_uid(),
             is_marked=has_mark,
             is_result=is_result,
-            needs_proof=self._caller.state.needs_proof,
+            requires_ownership_record=self._caller.state.requires_ownership_record,
         )
         if phases.depends_on_manager(evidence):
             evidence = dataclasses.replace(evidence, is_stored_by_operator=await self._is_stored_by_operator(raw))
@@ -100,7 +100,7 @@ class EvidenceReader:
             phase=phase,
             owners=decisions.co_owners(usage.holders, value),
             gaps=usage.gaps,
-            needs_proof=self._caller.state.needs_proof,
+            requires_complete_lists=self._caller.state.defaults.values.requires_complete_lists,
         )
         if evidence.owners and decisions.takes_precedence(phase, evidence.owners):
             return dataclasses.replace(evidence, is_stored_by_operator=await self._is_stored_by_operator(raw))
@@ -109,7 +109,12 @@ class EvidenceReader:
     async def for_overwritten_id(self, raw: Raw, value: Any) -> DeletionEvidence:
         """Return what decides whether an object may delete a resource that only its record and `find` still show."""
         usage = await self.usage(raw, value)
-        return DeletionEvidence(Phase.CREATED, usage.holders, usage.gaps, needs_proof=self._caller.state.needs_proof)
+        return DeletionEvidence(
+            Phase.CREATED,
+            usage.holders,
+            usage.gaps,
+            requires_complete_lists=self._caller.state.defaults.values.requires_complete_lists,
+        )
 
     async def _lists(self, raw: Raw, *, may_reuse: bool = True) -> Lists:
         caller = self._caller

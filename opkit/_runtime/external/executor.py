@@ -243,7 +243,11 @@ class Executor:
         record = self.record
         is_creating = record is not None and record.is_for(self.body) and record.phase is Phase.CREATING
         # The record comes first, or a kill would leave an ID that gives no right.
-        if self._caller.state.needs_proof and not is_creating and not await self._record_id(value, is_result=True):
+        if (
+            self._caller.state.requires_ownership_record
+            and not is_creating
+            and not await self._record_id(value, is_result=True)
+        ):
             raise Conflict(f"{reference(self.body)} has changed during the run, so nothing was adopted for it yet")
         return await self.store(value)
 

@@ -19,6 +19,7 @@ from typing import NamedTuple
 from opkit._core.api.body import Raw, identity, metadata
 from opkit._core.api.protocol import ClusterApi, EventType, Mark, WatchScope, is_optional_request
 from opkit._core.api.resource import Resource
+from opkit._core.config.switches import Switches
 from opkit._core.timing.clock import Clock
 from opkit._runtime.cache.progress import Scope, version_number
 from opkit._runtime.external.listing import Listing, Peer
@@ -85,7 +86,7 @@ class Peers:
         cluster: ClusterApi,
         clock: Clock,
         forbidden: Outages,
-        must_send_list: Callable[[Resource], bool],
+        switches: Switches,
     ) -> None:
         self._adoptions: weakref.WeakValueDictionary[str, asyncio.Lock] = weakref.WeakValueDictionary()
         self._reading = asyncio.Lock()
@@ -94,7 +95,7 @@ class Peers:
         self._cluster = cluster
         self._clock = clock
         self._forbidden = forbidden
-        self._must_send_list = must_send_list
+        self._switches = switches
         self._listings: dict[Scope, Listing] = {}
         self._spacing = _Spacing()
         self._written: dict[Scope, float] = {}
@@ -124,7 +125,7 @@ class Peers:
     def _prefers_cluster_list(self, raw: Raw, namespaces: Collection[Scope]) -> bool:
         """Return whether a cluster-wide list is in use, or recent lists of other namespaces are costly to repeat."""
         now = self._clock.now()
-        if None in namespaces or now < self._next_cluster_list or self._must_send_list(self._resource):
+        if None in namespaces or now < self._next_cluster_list or self._switches.must_send("list", self._resource):
             return False
         recent = {scope: listing for scope, listing in self._listings.items() if now - listing.last_used <= _MAX_IDLE}
         own_scope = scope_of(raw, namespaces)
@@ -213,7 +214,7 @@ class Peers:
         """Watch until a list has reached a resource version, if that is worthwhile. Return whether it has."""
         if self._clock.now() - listing.last_used > _MAX_IDLE:
             return False
-        prefers_watch = len(listing.by_uid) > FEW and not self._must_send_list(self._resource)
+        prefers_watch = len(listing.by_uid) > FEW and not self._switches.must_send("list", self._resource)
         if prefers_watch and 0 < listing.version < until < math.inf:
             batches = self._cluster.watch(WatchScope(self._resource, scope), since=str(listing.version))
             with contextlib.suppress(ApiError, TimeoutError):  # the caller lists instead

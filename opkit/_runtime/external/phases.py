@@ -45,7 +45,7 @@ class RecordEvidence:
     is_result: bool = False
     """Whether `create` or `find` has just returned the ID."""
     is_stored_by_operator: bool = False
-    needs_proof: bool = False
+    requires_ownership_record: bool = False
     """Whether an ID alone gives no right to delete its resource."""
 
     @property
@@ -71,7 +71,7 @@ def absence(raw: Raw, record: ExternalRecord | None, *, has_original: bool = Fal
 def decide_phase(evidence: RecordEvidence) -> Phase:
     """Return the phase of an object that has an ID."""
     phase = _apparent_phase(evidence)
-    if evidence.needs_proof and not phase.keeps_resource and not _is_proven(evidence, phase):
+    if evidence.requires_ownership_record and not phase.keeps_resource and not _is_proven(evidence, phase):
         phase = Phase.UNCONFIRMED
     return Phase.IMPORTED if phase.keeps_resource and evidence.is_marked else phase
 

@@ -30,7 +30,7 @@ class Reports:
     """Report on one status field of the handled object, in the event loop's thread."""
 
     def __init__(self, caller: Caller, field: str) -> None:
-        self.messages = Messages(caller.subject, field, caller.state.needs_proof)
+        self.messages = Messages(caller.subject, field, caller.state.requires_ownership_record)
         self._caller = caller
         self._field = field
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 import random
-from collections.abc import Callable
 
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource
 from opkit._core.config.defaults import DefaultsInEffect
 from opkit._core.config.settings import Settings
+from opkit._core.config.switches import Switches
 from opkit._core.timing.clock import Clock
 from opkit._runtime.external.attempts import Attempts
 from opkit._runtime.external.peers import Peers
@@ -30,14 +30,14 @@ class ExternalState:
     events: EventRecorder
     defaults: DefaultsInEffect
     forbidden_lists: Outages
-    must_send_list: Callable[[Resource], bool]
+    switches: Switches
     attempts: Attempts = dataclasses.field(default_factory=Attempts)
     crd_uids: dict[Resource, tuple[str | None, float]] = dataclasses.field(default_factory=dict)
     """The UID of each resource's CRD, and when to read it again."""
     _peers: dict[tuple[Resource, str], Peers] = dataclasses.field(default_factory=dict)
 
     @property
-    def needs_proof(self) -> bool:
+    def requires_ownership_record(self) -> bool:
         """Return whether only a record or a mark gives an object the right to delete a resource."""
         return not self.defaults.values.imports_without_mark
 
@@ -45,6 +45,6 @@ class ExternalState:
         """Return the shared lists of a resource's objects, for one status field."""
         if (resource, field) not in self._peers:
             self._peers[resource, field] = Peers(
-                resource, field, self.cluster, self.clock, self.forbidden_lists, self.must_send_list
+                resource, field, self.cluster, self.clock, self.forbidden_lists, self.switches
             )
         return self._peers[resource, field]

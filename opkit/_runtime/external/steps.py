@@ -179,7 +179,11 @@ class Steps:
         async with self._reader.peers.adoption_lock(digest_of(found)):
             usage = await self._reader.usage(self._executor.body, found)
             is_creator = action is CreateAction.RECOVER
-            decision = decide_adoption(usage, is_creator=is_creator, needs_proof=self._caller.state.needs_proof)
+            decision = decide_adoption(
+                usage,
+                is_creator=is_creator,
+                requires_complete_lists=self._caller.state.defaults.values.requires_complete_lists,
+            )
             if decision is AdoptAction.RETRY:
                 raise _missing(self._reports, usage.gaps)
             return await self._store(found, action) if decision is AdoptAction.STORE else None

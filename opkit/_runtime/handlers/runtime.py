@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from opkit._core.api.body import Raw, identity
 from opkit._core.api.protocol import ClusterApi
-from opkit._core.api.resource import Resource
 from opkit._core.config.defaults import DefaultsInEffect
 from opkit._core.config.settings import Settings
+from opkit._core.config.switches import Switches
 from opkit._core.counters import Counters
 from opkit._core.timing.clock import Clock
 from opkit._leaderelection.leader_state import LeaderState
@@ -66,8 +66,7 @@ class Runtime:
     """The host of the operator's kopf handlers, if it has any."""
     defaults: DefaultsInEffect = dataclasses.field(default_factory=DefaultsInEffect)
     cache_budget: Budget = dataclasses.field(default_factory=new_budget)
-    must_send_list: Callable[[Resource], bool] = lambda resource: False
-    """A function that returns whether a test expects a list to fail, so that no watch may replace it."""
+    switches: Switches = dataclasses.field(default_factory=Switches)
     external: ExternalState = dataclasses.field(init=False)
     _client_writes: collections.deque[tuple[ClientWrite, WrittenBy | None]] = dataclasses.field(
         default_factory=collections.deque
@@ -83,7 +82,7 @@ class Runtime:
             events=self.events,
             defaults=self.defaults,
             forbidden_lists=self.writer.forbidden_lists,
-            must_send_list=self.must_send_list,
+            switches=self.switches,
         )
         self.writer.listeners.append(lambda write, response, written_by: _note_own_write(write.body, response))
 

@@ -25,9 +25,9 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from opkit._client.transport.kopf_settings import ignored_settings
 from opkit._core.api.children import group_label_value
 from opkit._core.api.protocol import ClusterApi
-from opkit._core.api.resource import Resource
 from opkit._core.config.defaults import DefaultsInEffect, starting_with
 from opkit._core.config.settings import LeaderElectionMode, Role, Settings
+from opkit._core.config.switches import Switches
 from opkit._core.counters import Counters
 from opkit._core.reconcile.results import seconds
 from opkit._core.timing.clock import Clock
@@ -294,9 +294,7 @@ class Manager:
         give_up: GiveUp | None = None,
         webhooks: WebhookHost | None = None,
         installation: str | None = None,
-        is_only_operator: bool = False,
-        must_send: Callable[[str, Resource], bool] = lambda verb, resource: False,
-        must_send_list: Callable[[Resource], bool] = lambda resource: False,
+        switches: Switches,
     ) -> None:
         """
         Create the manager. `moment` returns the time on the clock that leader election uses.
@@ -326,9 +324,7 @@ class Manager:
         self._elect = elect
         self._webhooks = webhooks
         self._installation = installation
-        self._is_only_operator = is_only_operator
-        self._must_send = must_send
-        self._must_send_list = must_send_list
+        self._switches = switches
         self._election: Election | None = None
         self._queue_task: asyncio.Task[None] | None = None
         """The task that runs the shared queue client."""
@@ -576,8 +572,7 @@ class Manager:
             defaults=defaults,
             now=self.clock.now,
             has_default_name=has_default_name,
-            is_only_operator=self._is_only_operator,
-            must_send=self._must_send,
+            switches=self._switches,
         )
         writer = Writer(cluster, self._observer, leader_state, self._counters.writes)
         self.runtime = runtime = Runtime(
@@ -596,7 +591,7 @@ class Manager:
             observer=self._observer,
             counters=self._counters,
             children=children,
-            must_send_list=self._must_send_list,
+            switches=self._switches,
             run_numbers=itertools.count(_first_number(self._random)),
             queue_client=self._make_queue_client() if settings.queue.is_shared else None,
             kopf=self.kopf,

@@ -92,9 +92,11 @@ def peer_of(source, phase, state="live"):
 def test_the_phase_of_an_object_with_an_id(source, phase, value, writer, undeclared, declared):
     facts = {"raw": OBJECT, "record": record_of(source, phase), "value": value, "crd": "here"}
     facts |= {"is_result": writer == "find", "is_stored_by_operator": writer == "operator"}
-    for needs_proof, expected in ((False, undeclared), (True, declared)):
-        assert decide_phase(RecordEvidence(**facts, needs_proof=needs_proof)) == expected
-        marked = decide_phase(RecordEvidence(**facts, needs_proof=needs_proof, is_marked=True))
+    for requires_ownership_record, expected in ((False, undeclared), (True, declared)):
+        assert decide_phase(RecordEvidence(**facts, requires_ownership_record=requires_ownership_record)) == expected
+        marked = decide_phase(
+            RecordEvidence(**facts, requires_ownership_record=requires_ownership_record, is_marked=True)
+        )
         assert marked == ("imported" if expected in ("shared", "unconfirmed") else expected)
 
 
@@ -136,14 +138,14 @@ def test_the_next_step_for_an_object_without_an_id(source, phase, reason, withou
     no-Role     0.4       RETRY    RETRY        RETRY     RETRY
 """)
 def test_each_phase_with_complete_and_incomplete_lists(lists, defaults, creator, other_owner, recovery, adoption):
-    needs_proof = defaults == "0.4"
+    requires_complete_lists = defaults == "0.4"
     expected = {"created": creator, "imported": other_owner, "restored": other_owner}
     for phase, action in (expected | {"shared": "KEEP", "unconfirmed": "KEEP"}).items():
-        evidence = DeletionEvidence(Phase(phase), gaps=LISTS[lists], needs_proof=needs_proof)
+        evidence = DeletionEvidence(Phase(phase), gaps=LISTS[lists], requires_complete_lists=requires_complete_lists)
         assert decide_deletion(evidence).name == action
     usage = Usage(gaps=LISTS[lists])
-    assert decide_adoption(usage, is_creator=True, needs_proof=needs_proof).name == recovery
-    assert decide_adoption(usage, is_creator=False, needs_proof=needs_proof).name == adoption
+    assert decide_adoption(usage, is_creator=True, requires_complete_lists=requires_complete_lists).name == recovery
+    assert decide_adoption(usage, is_creator=False, requires_complete_lists=requires_complete_lists).name == adoption
 
 
 @pytest.mark.rule("24.11")
