@@ -85,6 +85,8 @@ class Mark:
     in_manifest: InManifest = InManifest.UNLESS_COPIED
     is_compared: bool = True
     """Whether the test tools include it when they compare states. They skip Leases and anchors altogether."""
+    shows_ownership: bool = False
+    """Whether `cluster.sync` records in it whose child an object is."""
 
     def matches(self, key: str) -> bool:
         """Return whether a key belongs to this mark."""
@@ -92,13 +94,13 @@ class Mark:
 
 
 MARKS = (
-    Mark("labels", GROUP_LABEL, InManifest.NEVER),
-    Mark("labels", INSTALLATION_LABEL, InManifest.NEVER),
-    Mark("labels", OWNER_LABEL),
+    Mark("labels", GROUP_LABEL, InManifest.NEVER, shows_ownership=True),
+    Mark("labels", INSTALLATION_LABEL, InManifest.NEVER, shows_ownership=True),
+    Mark("labels", OWNER_LABEL, shows_ownership=True),
     Mark("labels", ANCHOR_LABEL),
-    Mark("annotations", PROVENANCE_ANNOTATION),
-    Mark("annotations", OWNER_KIND_ANNOTATION, is_compared=False),  # older children lack it
-    Mark("annotations", KEEP_ANNOTATION, InManifest.WITH_USER_VALUE),
+    Mark("annotations", PROVENANCE_ANNOTATION, shows_ownership=True),
+    Mark("annotations", OWNER_KIND_ANNOTATION, is_compared=False, shows_ownership=True),  # older children lack it
+    Mark("annotations", KEEP_ANNOTATION, InManifest.WITH_USER_VALUE, shows_ownership=True),
     Mark("annotations", FIELDS_PREFIX, InManifest.NEVER, is_compared=False),
     Mark("annotations", EXTERNAL_PREFIX, is_compared=False),
     Mark("annotations", OWNS_PREFIX),
@@ -118,6 +120,8 @@ MARKS = (
     Mark("annotations", CERTIFICATES_ANNOTATION),
     Mark("annotations", STORED_VERSION_ANNOTATION),
 )
+
+OWNERSHIP_MARKS = tuple((mark.part, mark.key) for mark in MARKS if mark.shows_ownership)
 
 
 def find_mark(part: str, key: object) -> Mark | None:

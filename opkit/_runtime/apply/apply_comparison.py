@@ -47,7 +47,7 @@ class KindModel:
         """Create the model from the kind's Go type, or else from its OpenAPI v3 schema."""
         self.resource = resource
         self.shapes: SizedDict[Hashable, Any] = SizedDict(_SHAPES_SIZE)
-        """The decisions of `ShapeComparison`, which hold only for this schema."""
+        """The shapes of `Comparer`, which hold only for this schema."""
         self._normal_forms: BoundedDict[bytes, None] = BoundedDict(_NORMAL_FORMS)
         """The digests of the differences that normalization has explained, such as `0.5` and `500m`."""
         self._rules: MergeRules = SchemaRules(schema or {}, is_root=True)

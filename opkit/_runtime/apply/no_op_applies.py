@@ -1,5 +1,5 @@
 """
-Decide from the cache whether a handler's apply can be skipped.
+Provide the caches that can show that a handler's apply would change nothing, and the result of a comparison.
 
 The cache may lag. A skip is safe only if the event that the cache lacks will reconcile the same object again, so the
 child must be in a working `owns=` watch and name that object as an owner. See rules 7.25 to 7.27 in
@@ -18,6 +18,7 @@ from opkit._core.api.body import Raw, is_deleting, metadata
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource
 from opkit._kubemodel import field_sets
+from opkit._runtime.apply.request import ApplyRequest
 from opkit._runtime.cache.applied_fields import PackedEntries, relevant_entries
 from opkit._runtime.cache.progress import WatchProgress, version_number
 from opkit._runtime.cache.store import Store
@@ -86,86 +87,65 @@ class OwnedCache:
             model = self._models[resource] = kind_model(resource)
         return model
 
-    async def fetch_model(self, resource: Resource) -> None:
-        """Request the OpenAPI schema of the kind, unless it is known or was requested recently."""
+    async def fetch_model(self, resource: Resource) -> bool:
+        """Request the OpenAPI schema of the kind, unless it was requested recently. Return whether it is known."""
         async with self._fetching:
-            if not self.model(resource).needs_schema or self._expires is not None:
-                return
-            self._expires = asyncio.get_running_loop().time() + _SCHEMA_LIFETIME
-            try:
-                if (schema := await self._cluster.schema(resource)) is not None:
-                    self._models[resource] = kind_model(resource, schema)
-            except ApiError as error:
-                logger.debug("Can't read the OpenAPI schema of %s, so fewer applies are skipped: %s", resource, error)
+            if self.model(resource).needs_schema and self._expires is None:
+                self._expires = asyncio.get_running_loop().time() + _SCHEMA_LIFETIME
+                try:
+                    if (schema := await self._cluster.schema(resource)) is not None:
+                        self._models[resource] = kind_model(resource, schema)
+                except ApiError as error:
+                    logger.debug("Can't read the schema of %s, so fewer applies are skipped: %s", resource, error)
+            return not self.model(resource).needs_schema
 
 
 @dataclasses.dataclass(eq=False, slots=True)
-class ComparedApply:
-    """Describe an apply, and the caches with which it is compared."""
+class Comparison:
+    """Hold the result of comparing an apply with one state of its child."""
 
     resource: Resource
     manifest: Raw
     manager: str
-    caches: Sequence[OwnedCache]
+    cache: OwnedCache
+    child: Raw
+    is_no_op: bool = False
+    lacks_schema: bool = False
+    """Whether the kind's schema could explain the difference."""
 
     def holds_for(self, response: Raw) -> bool:
-        """Return whether the apply would also change nothing in the child as a later write has returned it."""
+        """Return whether the apply would change nothing in the child as the API server has returned it."""
         fields = fields_of(relevant_entries(metadata(response).get("managedFields")), self.manager, self.resource)
-        models = [cache.model(self.resource) for cache in self.caches]
-        return fields is not None and any(
-            model.is_no_op(self.manifest, response, model.fields(*fields)) for model in models
-        )
+        model = self.cache.model(self.resource)
+        return fields is not None and model.is_no_op(self.manifest, response, model.fields(*fields))
 
 
 @dataclasses.dataclass(eq=False, slots=True)
-class CachedApply(ComparedApply):
-    """Compare one apply with the cached child."""
+class CachedApply:
+    """Give the sender of one apply what the caches know about its child."""
 
-    owner: str
-    """The UID of the object being reconciled."""
+    request: ApplyRequest
+    caches: Sequence[OwnedCache]
     may_skip: bool
-    seen: float
-    changes_ownership: Callable[[Raw, Raw, list[Raw]], bool]
-    """A pure function of the manifest, the child's marks and its `managedFields` that forbids skipping the apply."""
-    entries: list[Raw] | None = None
-    """The child's `managedFields`, if `unchanged_child` has found them cached with an apply of this manager."""
+    compare: Callable[[Raw], Comparison | None]
+    difference: Comparison | None
+    """An earlier comparison that has found a change. Even if it is outdated, sending the apply is correct."""
 
-    async def unchanged_child(self) -> Raw | None:
-        """Return the cached child if the apply would change nothing, and `None` if it must be sent."""
-        child, incomplete = self._compare()
-        if incomplete is not None:
-            await incomplete.fetch_model(self.resource)
-            child, _ = self._compare()  # the cache may have changed in the meantime
-        return child
+    async def find_no_op(self, manifest: Raw) -> Comparison | None:
+        """Return the comparison if a form of the manifest would change nothing, and `None` if it must be sent."""
+        found = self.difference if self.difference and self.difference.manifest == manifest else self.compare(manifest)
+        if found is not None and found.lacks_schema and await found.cache.fetch_model(found.resource):
+            found = self.compare(manifest)
+        return found if found is not None and found.is_no_op else None
 
-    def applied_fields(self) -> Raw | None:
-        """Return the FieldsV1 tree of this manager's last apply, or `None` unless a cache has its current state."""
-        meta = self.manifest["metadata"]
+    def entries(self) -> list[Raw] | None:
+        """Return the child's `managedFields`, if a cache has their current state with an apply of this manager."""
+        meta = self.request.body["metadata"]
         for cache in self.caches:
             _, packed = cache.store.current_child(meta["name"], meta.get("namespace")) or (None, None)
-            if packed is not None and (fields := fields_of(packed.unpack(), self.manager, self.resource)) is not None:
-                return fields.own
+            if packed and fields_of(entries := packed.unpack(), self.request.manager, self.request.resource):
+                return entries
         return None
-
-    def _compare(self) -> tuple[Raw | None, OwnedCache | None]:
-        """Return the cached child if it is unchanged, or else its cache if the kind's schema could still show that."""
-        meta = self.manifest["metadata"]
-        may_skip = self.may_skip and "resourceVersion" not in meta  # the server checks that
-        for cache in self.caches:
-            found = cache.trusted_child(self.resource, meta["name"], meta.get("namespace"), self.seen)
-            if found is None or (packed := found[1]) is None or self.owner not in cache.owners(found[0]):
-                continue
-            child = found[0]
-            entries = packed.unpack()
-            fields = fields_of(entries, self.manager, self.resource)
-            self.entries = entries if fields is not None else None
-            if fields is None or self.changes_ownership(self.manifest, child, entries):
-                continue
-            model = cache.model(self.resource)
-            if may_skip and model.is_no_op(self.manifest, child, model.fields(*fields), packed.compressed):
-                return child, None
-            return None, cache if may_skip and model.needs_schema else None
-        return None, None
 
 
 def fields_of(entries: list[Raw], manager: str, resource: Resource) -> Fields | None:

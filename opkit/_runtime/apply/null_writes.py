@@ -41,18 +41,18 @@ class NullForms:
             return await self.unset.omit(self.resource, self.manifest)
 
         async def owned() -> Raw:
-            fields = comparison.applied_fields()
-            if fields is None and is_cached:  # as when the watch has yet to show our last write
-                fields = applied_by(await self.read() or {}, comparison.manager)
-            return fields or {}
+            entries = comparison.entries()
+            must_read = entries is None and is_cached  # as when the watch has yet to show our last write
+            stored = await self.read() if must_read else {"metadata": {"managedFields": entries}}
+            return applied_by(stored or {}, comparison.request.manager) or {}
 
         child = (self.resource, reference(self.manifest))
-        if child in self.state.needs_nulls and await _is_no_op(self.manifest, comparison):
+        if child in self.state.needs_nulls and await comparison.find_no_op(self.manifest):
             self._is_final = True
             return self.manifest
         self.state.needs_nulls.pop(child, None)
         body = await self.unset.omit(self.resource, self.manifest, refresh=False)
-        if self.unset.is_expired(self.resource) and not await _is_no_op(body, comparison):
+        if self.unset.is_expired(self.resource) and not await comparison.find_no_op(body):
             body = await self.unset.omit(self.resource, self.manifest)
         await keep_emptied_structs(self.resource, body, self.manifest, owned)
         return body
@@ -79,10 +79,6 @@ class NullForms:
         """Record that the server has accepted the last body."""
         if self._rejection is not None:
             self.state.needs_nulls[(self.resource, reference(self.manifest))] = None
-
-
-async def _is_no_op(body: Raw, comparison: CachedApply) -> bool:
-    return await dataclasses.replace(comparison, manifest=body).unchanged_child() is not None
 
 
 def _is_about_content(error: ApiError) -> bool:

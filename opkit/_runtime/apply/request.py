@@ -66,10 +66,6 @@ class Uncached(NamedTuple):
 class Planner:
     """Plan the attempts of an apply without an owner. A subclass adds marks and preconditions for an owner."""
 
-    def is_settled(self, manifest: Raw, cached: Raw) -> bool:
-        """Return whether the apply leaves the ownership of a cached object as it is."""
-        return True
-
     def may_stay_unowned(self, manifest: Raw, cached: Raw) -> bool:
         """Return whether a cached object may not get the manifest's owner."""
         return False

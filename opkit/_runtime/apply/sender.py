@@ -11,7 +11,7 @@ from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource
 from opkit._runtime.apply.attempts import AttemptLoop
 from opkit._runtime.apply.field_record import with_record
-from opkit._runtime.apply.no_op_applies import CachedApply
+from opkit._runtime.apply.no_op_applies import CachedApply, Comparison
 from opkit._runtime.apply.null_writes import NullForms
 from opkit._runtime.apply.request import ApplyRequest, Planner
 from opkit._runtime.apply.state import ApplyState
@@ -58,7 +58,7 @@ class Sender:
 
         def send(body: Raw) -> Awaitable[Raw]:
             form = dataclasses.replace(request, body=body, with_nulls=manifest)
-            return self._apply(form, planner, comparison and dataclasses.replace(comparison, manifest=body))
+            return self._apply(form, planner, comparison)
 
         cached = self.writer.cached_whole(request.resource, meta["name"], meta.get("namespace"))
         forms = self._forms(request.resource, manifest)
@@ -68,15 +68,15 @@ class Sender:
         return response
 
     async def _apply(self, request: ApplyRequest, planner: Planner, comparison: CachedApply | None) -> Raw:
-        if comparison is not None and (unchanged := await comparison.unchanged_child()) is not None:
-            self.writer.skip_apply(comparison, unchanged, self.written_by)
-            return unchanged
+        if comparison is not None and (unchanged := await comparison.find_no_op(request.body)) is not None:
+            self.writer.skip_apply(unchanged, unchanged.child, self.written_by)
+            return unchanged.child
         if request.is_complete:
             request.body = with_record(request.body, request.manager)
         name = request.body["metadata"]["name"]
         namespace = request.body["metadata"].get("namespace")
         cached = self.writer.cached(request.resource, name, namespace)
-        entries = comparison.entries if comparison is not None else None
+        entries = comparison.entries() if comparison is not None else None
         loop = AttemptLoop(self.server, self.state, request, planner, cached, entries)
         attempt = None
         if (
@@ -87,10 +87,11 @@ class Sender:
         ):
             # No run follows a change of an unowned object, so only the server can show that it needs no write.
             attempt = await self.writer.cancellable(loop.plan)
-            comparison = dataclasses.replace(comparison, manifest=attempt.body)
-            if attempt.live is not None and not attempt.obsolete and comparison.holds_for(attempt.live):
-                self.writer.skip_apply(comparison, attempt.live, self.written_by)
-                return attempt.live
+            if attempt.live is not None and not attempt.obsolete:
+                read = Comparison(request.resource, attempt.body, request.manager, comparison.caches[0], attempt.live)
+                if read.holds_for(attempt.live):
+                    self.writer.skip_apply(read, attempt.live, self.written_by)
+                    return attempt.live
         send = functools.partial(loop.run, attempt)
         return await self.writer.apply(
             request.resource,

@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 import enum
 from collections.abc import Collection
+from typing import NamedTuple
 
 from opkit._core.api.children import obsolete_label_value
 from opkit._runtime.children.marks import RELEASED, RETAINED, UNDECLARED_RULES, Marks, OwnershipRules, Relation
@@ -30,8 +31,7 @@ class WriteAction(enum.Enum):
     """The decision depends on whether the owner is being deleted."""
 
 
-@dataclasses.dataclass(slots=True)
-class ChildOptions:
+class ChildOptions(NamedTuple):
     """Describe what a handler has declared about a child."""
 
     group: str | None = None

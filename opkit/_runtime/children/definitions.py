@@ -22,7 +22,10 @@ class Definitions:
 
     def add(self, manifest: Raw) -> None:
         """Record the kind that a manifest defines, if it is a CRD. The API server reports a malformed one."""
-        if _type_of(manifest) != ("apiextensions.k8s.io/v1", "CustomResourceDefinition"):
+        if (
+            manifest.get("kind") != "CustomResourceDefinition"
+            or manifest.get("apiVersion") != "apiextensions.k8s.io/v1"
+        ):
             return
         with contextlib.suppress(AttributeError, KeyError, TypeError):
             spec, names = manifest["spec"], manifest["spec"]["names"]

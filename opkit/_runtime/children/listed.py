@@ -19,7 +19,7 @@ class Listed(NamedTuple):
     is_create_only: bool
     is_retained: bool
     is_checked: bool
-    """Whether the manifest is a result of `manifest_of`, which a dict needs only if it differs from its child."""
+    """Whether the manifest is a result of `manifest_of`, which a dict needs only if its child has no known shape."""
 
 
 def as_list(children: Iterable[Any]) -> list[Any]:

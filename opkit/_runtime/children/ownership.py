@@ -13,9 +13,11 @@ from opkit._core.api.marks import (
     KEEP_ANNOTATION,
     OWNER_KIND_ANNOTATION,
     OWNER_LABEL,
+    OWNERSHIP_MARKS,
     PROVENANCE_ANNOTATION,
 )
 from opkit._core.api.owner_references import controller_of, has_same_name, qualified_kind, references_of
+from opkit._runtime.apply.field_record import record_key
 from opkit._runtime.children.decisions import ChildOptions, PruneAction, WriteAction, decide_write, needs_origin
 from opkit._runtime.children.marks import RELEASED, RETAINED, Marks, Relation, origin_of, read_marks
 
@@ -23,15 +25,6 @@ _OWNING = (WriteAction.OWN, WriteAction.ADOPT)
 
 ORIGIN_KEYS = (PROVENANCE_ANNOTATION, OWNER_KIND_ANNOTATION)
 """The annotations that together name a child's owner."""
-
-_COMPARED = (
-    ("labels", GROUP_LABEL),
-    ("labels", INSTALLATION_LABEL),
-    ("labels", OWNER_LABEL),
-    ("annotations", PROVENANCE_ANNOTATION),
-    ("annotations", OWNER_KIND_ANNOTATION),
-    ("annotations", KEEP_ANNOTATION),
-)
 
 _Values = dict[str, str | None]
 """Labels or annotations, where `None` stands for one that must be absent."""
@@ -63,6 +56,19 @@ class Ownership:
     def marks_of(self, child: Raw, operator: str) -> Marks:
         """Read the marks of a stored child."""
         return read_marks(child, operator, self.owner, self.options.rules, self.manager)
+
+    def prepared(self, manifest: Raw, known: Raw | None) -> Raw:
+        """Return a manifest with the marks of a new or converged child, given its last known state."""
+        if self.options.group is None:
+            if known is None or not self.may_record_origin:
+                return manifest
+            return self.with_origin(manifest, stored=self.marks_of(known, self.author.operator))
+        manifest = self.marked(manifest, self.options.usual_action, known)
+        if known is not None and not self.options.is_create_only:
+            # The record changes only with the other fields, so it is computed only for an apply that is sent.
+            record = record_key(self.manager)
+            manifest["metadata"]["annotations"][record] = annotation_of(known, record) or ""
+        return manifest
 
     def with_origin(self, manifest: Raw, action: WriteAction = WriteAction.OWN, stored: Marks | None = None) -> Raw:
         """Return the manifest of a `cluster.apply` with `opkit/origin` if the child needs it, and otherwise without."""
@@ -185,7 +191,7 @@ def has_same_marks(manifest: Raw, cached: Raw) -> bool:
     """Return whether a cached child has exactly the owners and the marks of a manifest from `cluster.sync`."""
     wanted = manifest["metadata"]
     found = cached["metadata"]
-    for part, key in _COMPARED:
+    for part, key in OWNERSHIP_MARKS:
         if not found.get(part) or wanted[part].get(key) != found[part].get(key):
             return False
     return bool(wanted.get("ownerReferences") == found.get("ownerReferences"))

@@ -43,17 +43,17 @@ class ChildPlanner(Planner):
     handled: HandledObject | None
     ownership: Ownership
 
-    def is_settled(self, manifest: Raw, cached: Raw) -> bool:
+    def _is_settled(self, manifest: Raw, cached: Raw) -> bool:
         return self.ownership.is_settled(manifest, cached, self.state.author.operator)
 
     def may_stay_unowned(self, manifest: Raw, cached: Raw) -> bool:
         is_kept = annotation_of(cached, KEEP_ANNOTATION) is not None
-        return (self.ownership.options.needs_marks_to_adopt or is_kept) and not self.is_settled(manifest, cached)
+        return (self.ownership.options.needs_marks_to_adopt or is_kept) and not self._is_settled(manifest, cached)
 
     def plan_unread(self, manifest: Raw, cached: Sequence[Raw], known: Uncached | None) -> Attempt | None:
         if cached:
             newest = max(cached, key=lambda raw: version_number(raw) or 0)
-            return Attempt(manifest, _pinned(newest)) if self.is_settled(manifest, newest) else None
+            return Attempt(manifest, _pinned(newest)) if self._is_settled(manifest, newest) else None
         if "resourceVersion" in manifest["metadata"]:
             return None  # it would replace our precondition
         if self._collector_wait(manifest) is not None:
@@ -94,7 +94,7 @@ class ChildPlanner(Planner):
         if not metadata(response).get("uid"):
             return None
         # Without an owner, the next apply begins with a read.
-        is_owned = not self.ownership.options.is_retained and self.is_settled(manifest, response)
+        is_owned = not self.ownership.options.is_retained and self._is_settled(manifest, response)
         has_origin = all(annotation_of(sent, key) is not None for key in ORIGIN_KEYS)
         return Uncached(_pinned(response), self.ownership.reference["uid"] if is_owned else "", has_origin)
 

@@ -74,9 +74,7 @@ def advise(defaults: DefaultsInEffect, action: WriteAction, live: Raw, ownership
     """Return how to get the result of the newest defaults, the first time that it differs from an action."""
     if action is WriteAction.OWN or defaults.values is NEWEST:
         return ""
-    newer = dataclasses.replace(
-        ownership, options=dataclasses.replace(ownership.options, rules=OwnershipRules.of(NEWEST))
-    )
+    newer = dataclasses.replace(ownership, options=ownership.options._replace(rules=OwnershipRules.of(NEWEST)))
     marks = newer.marks_of(live, operator)
     newer_action = decide_write(marks, newer.options, is_deleting(ownership.owner))
     if newer_action is action:

@@ -13,7 +13,7 @@ from opkit._core.config.defaults import DefaultsInEffect
 from opkit._core.config.switches import Switches
 from opkit._runtime.apply.state import ApplyState, bounded
 from opkit._runtime.children.lifetimes import Lifetime
-from opkit._runtime.children.marks import Marks
+from opkit._runtime.children.marks import UNDECLARED_RULES, Marks, OwnershipRules
 from opkit._runtime.children.ownership import Author
 from opkit._runtime.children.reports import Reports
 
@@ -35,6 +35,7 @@ class ChildrenState:
     applies: ApplyState
     author: Author = dataclasses.field(default_factory=Author)
     defaults: DefaultsInEffect = dataclasses.field(default_factory=DefaultsInEffect)
+    rules: OwnershipRules = UNDECLARED_RULES
     now: Callable[[], float] = time.monotonic
     switches: Switches = dataclasses.field(default_factory=Switches)
     has_default_name: bool = False

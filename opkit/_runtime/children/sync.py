@@ -6,15 +6,16 @@ See rules 13.13 to 13.19 in the specification.
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 from collections.abc import Collection, Iterable, Sequence
 from typing import Any
 
 from opkit._core.api.body import Body, Raw, metadata, reference
-from opkit._core.api.children import DATA_KINDS, annotation_of, group_label_value
+from opkit._core.api.children import DATA_KINDS, group_label_value
 from opkit._core.api.marks import GROUP_LABEL, KEEP_ANNOTATION, PARTS
 from opkit._core.api.resource import Resource
-from opkit._runtime.apply.field_record import record_key
+from opkit._runtime.apply.no_op_applies import Comparison
 from opkit._runtime.children.copied_marks import CopiedMarks
 from opkit._runtime.children.cross_namespace import CrossNamespaceChildren
 from opkit._runtime.children.decisions import ChildOptions, WriteAction, decide_write
@@ -23,12 +24,11 @@ from opkit._runtime.children.executor import Executor
 from opkit._runtime.children.failures import Failures
 from opkit._runtime.children.listed import Listed, pack, unpack
 from opkit._runtime.children.manifests import add_owner, manifest_of, owner_reference
-from opkit._runtime.children.marks import Marks, OwnershipRules, Relation, is_cross_namespace
+from opkit._runtime.children.marks import Marks, Relation, is_cross_namespace
 from opkit._runtime.children.ownership import Ownership, has_same_marks
 from opkit._runtime.children.parent import Parent
 from opkit._runtime.children.pruning import Pruner
 from opkit._runtime.children.retention import ChildKey, Retention
-from opkit._runtime.children.shapes import ShapeComparison, Unchanged
 from opkit.errors import AlreadyExists, ApiError
 
 
@@ -53,12 +53,8 @@ class _Child:
     ownership: Ownership
     known_marks: Marks | None = None
     """The marks of the cached child, if they differ from the manifest's."""
-    unchanged: Unchanged | None = None
-    """The apply, if it would have changed nothing when the call began."""
-
-    @property
-    def options(self) -> ChildOptions:
-        return self.ownership.options
+    comparison: Comparison | None = None
+    """The comparison with the cached child, if its shape allowed one before the first write."""
 
 
 class ChildSync:
@@ -72,7 +68,9 @@ class ChildSync:
         self._manifests: list[Listed] = []
         self._reference = owner_reference(parent.raw)
         self._earlier_crds = Definitions()
-        self._shapes = ShapeComparison(executor, parent.raw, self._reference)
+        self._ownerships: dict[tuple[bool, ...], Ownership] = {}
+        self._has_waited = parent.crosses_namespaces
+        """Whether the caches may have changed since the first comparison."""
 
     async def sync(self, bodies: Sequence[Any], group: str | None, adopt: bool | None) -> list[Body | None]:
         """Validate all bodies, write them in order, and then prune the group's other children."""
@@ -88,45 +86,30 @@ class ChildSync:
             )
         label = group_label_value(name)
         layout = [unpack(body, self._manifests) for body in bodies]
-        found = [self._find_unchanged(listed, label, adopt) for listed in self._manifests]
-        unchanged = list(filter(None, found))
-        if len(unchanged) == len(found) > 0 and not self._parent.crosses_namespaces:
-            stored = await self._skip_all(name, label, unchanged)
-        else:
-            # A finalizer that syncs a backup Job must not delete the server that the reconcile handler created.
-            may_prune = self._parent.is_reconciling or group is not None or not bodies
-            stored = await self._sync_all(name, label, await self._prepare_all(found, label, adopt), may_prune)
+        children = []
+        for listed in self._manifests:
+            self._earlier_crds.add(listed.manifest)
+            children.append(self._prepare_cached(listed, label, adopt) or await self._prepare(listed, label, adopt))
+        # A finalizer that syncs a backup Job must not delete the server that the reconcile handler created.
+        may_prune = self._parent.is_reconciling or group is not None or not bodies
+        if not may_prune:
+            await self._reject_pruning(label, children)
+        failures = Failures(is_enabled=self._parent.crosses_namespaces)
+        stored = await self._write_all(name, children, failures)
+        if may_prune:
+            await self._prune(label, children, failures)
+        failures.check()
         return [pack(part, stored) for part in layout]
 
-    async def _skip_all(self, name: str, label: str, children: Sequence[Unchanged]) -> list[Body]:
-        """Return the cached children of a call that needs no write, and prune the group's other children."""
-        self._reserve(name, children)
-        stored = list(map(self._skip, children))
-        if self._state.relabeled or self._parent.count_children() != len(children):
-            await Pruner(self._parent, self._executor, label, self._synced.has).prune(Failures(is_enabled=False))
+    async def _prune(self, label: str, children: Sequence[_Child], failures: Failures) -> None:
+        are_cached = bool(children) and not self._has_waited
+        if not are_cached or self._state.relabeled or self._parent.count_children() != len(children):
+            await Pruner(self._parent, self._executor, label, self._synced.has).prune(failures)
         elif self._state.postponed:  # only consecutive postponements count
             self._state.postponed.pop((self._reference["uid"], label), None)
-        return stored
 
-    async def _sync_all(self, name: str, label: str, children: Sequence[_Child], may_prune: bool) -> list[Body]:
-        pruner = Pruner(self._parent, self._executor, label, self._synced.has)
-        if not may_prune:
-            await self._reject_pruning(pruner, children)
-        failures = Failures(is_enabled=self._parent.crosses_namespaces)
-        for child in children:
-            try:
-                await self._check_stored(child)
-            except ApiError as error:
-                failures.add(child.manifest, error)
-        self._reserve(name, children)
-        stored = await self._write_all(children, failures)
-        if may_prune:
-            await pruner.prune(failures)
-        failures.check()
-        return stored
-
-    def _find_unchanged(self, listed: Listed, label: str, adopt: bool | None) -> Unchanged | None:
-        """Return the apply of a manifest if its child's shape shows that it would change nothing."""
+    def _prepare_cached(self, listed: Listed, label: str, adopt: bool | None) -> _Child | None:
+        """Return what `_prepare` would, and a comparison, if the child's shape shows that it keeps its marks."""
         manifest = listed.manifest
         # Whether the server ignores a status depends on its current subresources.
         if listed.is_create_only or "status" in manifest or (resource := self._known_resource(manifest)) is None:
@@ -135,18 +118,16 @@ class ChildSync:
             # The listed manifest keeps its namespace, because the CRD may have been recreated with another scope.
             manifest = {**manifest, "metadata": dict(manifest["metadata"])}
             del manifest["metadata"]["namespace"]
-
-        def add_marks(empty: Raw, cached: Raw) -> tuple[Raw, Ownership] | None:
-            child = self._mark(listed._replace(manifest=empty), resource, label, adopt, [cached])
-            return (child.manifest, child.ownership) if child.known_marks is None else None
-
-        unchanged = self._shapes.find_unchanged(resource, manifest, (label, adopt, listed.is_retained), add_marks)
-        if unchanged is not None and unchanged.caches[0].has_selector:
-            self._check_watched(unchanged)  # the child may match only through another client's label
-        return unchanged
+        ownership = self._ownership(listed, manifest, resource, label, adopt)
+        if (comparison := self._executor.compare_unmarked(resource, manifest, ownership)) is None:
+            return None
+        child = _Child(resource, {**manifest, "metadata": comparison.manifest["metadata"]}, ownership, None, comparison)
+        if comparison.cache.has_selector:
+            self._check_watched(child)  # the child may match only through another client's label
+        return child
 
     def _known_resource(self, manifest: Raw) -> Resource | None:
-        """Return the resource of an unchecked manifest, and complete that. Leave any error to `_prepare_all`."""
+        """Return the resource of an unchecked manifest, and complete that. Leave any error to `_prepare`."""
         try:
             resource = self._state.resources[manifest["apiVersion"], manifest["kind"]]
             meta = manifest["metadata"]
@@ -161,79 +142,49 @@ class ChildSync:
                 del meta[part]
         return resource
 
-    async def _prepare_all(self, found: Sequence[Unchanged | None], label: str, adopt: bool | None) -> list[_Child]:
-        """Return all children, given those that are unchanged."""
-        for index, listed in enumerate(self._manifests):
-            if found[index] is None and not listed.is_checked:
-                self._manifests[index] = listed._replace(manifest=manifest_of(listed.manifest, "sync"), is_checked=True)
-        children = []
-        for listed, unchanged in zip(self._manifests, found, strict=True):
-            self._earlier_crds.add(listed.manifest)
-            child = self._as_child(listed, unchanged) if unchanged else await self._prepare(listed, label, adopt)
-            children.append(child)
-        return children
-
-    def _as_child(self, listed: Listed, unchanged: Unchanged) -> _Child:
-        """Return an unchanged child with all that its apply needs, in case it changes while others are written."""
-        manifest = {**listed.manifest, "metadata": unchanged.manifest["metadata"]}
-        ownership = Ownership(
-            self._parent.raw, self._reference, unchanged.options, self._state.author, self._parent.manager
-        )
-        return _Child(unchanged.resource, manifest, ownership, unchanged=unchanged)
-
     async def _prepare(self, listed: Listed, label: str, adopt: bool | None) -> _Child:
-        manifest = listed.manifest
+        self._has_waited = True
+        manifest = listed.manifest if listed.is_checked else manifest_of(listed.manifest, "sync")
         meta = manifest["metadata"]
         for part in ("labels", "annotations"):
             if not isinstance(values := meta.get(part) or {}, dict):
                 raise TypeError(f"cluster.sync(): metadata.{part} must be a dict, not a {type(values).__name__}")
         resource = await self._resource_of(manifest)
         namespace = self._executor.targets.place(resource, meta)
+        owner = self._parent.raw
+        listed = listed._replace(is_retained=listed.is_retained or KEEP_ANNOTATION in (meta.get("annotations") or ()))
+        ownership = self._ownership(listed, manifest, resource, label, adopt)
+        manifest = CopiedMarks([owner], manifest, is_child=True).removed_from(manifest)
+        if not ownership.options.is_cross_namespace:
+            add_owner(manifest, owner, self._reference)
         cached_bodies = self._executor.writer.cached(resource, meta["name"], namespace)
-        child = self._mark(listed, resource, label, adopt, cached_bodies)
-        self._check_watched(child, listed.is_create_only)
-        return child
-
-    def _mark(
-        self, listed: Listed, resource: Resource, label: str, adopt: bool | None, cached_bodies: Sequence[Raw]
-    ) -> _Child:
-        """Add the owner and the marks to a manifest that has its namespace."""
-        parent = self._parent
-        meta = listed.manifest["metadata"]
-        manifest = CopiedMarks([parent.raw], listed.manifest, is_child=True).removed_from(listed.manifest)
-        # All children of a cluster-scoped object are outside its namespace.
-        is_strict = adopt is None and parent.crosses_namespaces and not parent.resource.namespaced
-        options = ChildOptions(
-            group=label,
-            adopt=False if is_strict else adopt,
-            holds_data=resource.kind_key in DATA_KINDS,
-            is_create_only=listed.is_create_only,
-            is_retained=listed.is_retained or KEEP_ANNOTATION in (meta.get("annotations") or ()),
-            is_cross_namespace=parent.crosses_namespaces and is_cross_namespace(parent.raw, manifest),
-            rules=OwnershipRules.of(self._state.defaults.values),
-        )
-        if not options.is_cross_namespace:
-            add_owner(manifest, parent.raw, self._reference)
-        ownership = Ownership(parent.raw, self._reference, options, self._state.author, parent.manager)
-        child = _Child(
-            resource, ownership.marked(manifest, options.usual_action, next(iter(cached_bodies), None)), ownership
-        )
-        if _key_of(resource, manifest) == _key_of(parent.resource, parent.raw):
+        child = _Child(resource, ownership.prepared(manifest, next(iter(cached_bodies), None)), ownership)
+        if _key_of(resource, manifest) == _key_of(self._parent.resource, owner):
             raise ValueError(f"cluster.sync(): {_describe(child)} is the handled object, which can't own itself")
         for cached in cached_bodies:
             if not has_same_marks(child.manifest, cached):
                 self._follow_marks(child, cached)
-            if not options.is_create_only:
-                # The record changes only with the other fields, so it is computed only for an apply that is sent.
-                record = record_key(parent.manager)
-                child.manifest["metadata"]["annotations"][record] = annotation_of(cached, record) or ""
+        self._check_watched(child)
         return child
+
+    def _ownership(self, listed: Listed, placed: Raw, resource: Resource, label: str, adopt: bool | None) -> Ownership:
+        """Return how a manifest is owned, once it has its namespace. Most children of a call share the result."""
+        parent = self._parent
+        is_outside = parent.crosses_namespaces and is_cross_namespace(parent.raw, placed)
+        traits = (resource.kind_key in DATA_KINDS, listed.is_create_only, listed.is_retained, is_outside)
+        if traits not in self._ownerships:
+            # All children of a cluster-scoped object are outside its namespace.
+            is_strict = adopt is None and parent.crosses_namespaces and not parent.resource.namespaced
+            options = ChildOptions(label, False if is_strict else adopt, *traits, rules=self._state.rules)
+            ownership = Ownership(parent.raw, self._reference, options, self._state.author, parent.manager)
+            self._ownerships[traits] = ownership
+        return self._ownerships[traits]
 
     def _follow_marks(self, child: _Child, stored: Raw) -> None:
         """Note the marks of a stored child, and name another author in its manifest if that one must stay."""
         child.known_marks = child.ownership.marks_of(stored, self._state.author.operator)
-        child.ownership.author = self._state.author_for(stored, child.known_marks)
-        child.manifest = child.ownership.marked(child.manifest, child.options.usual_action, stored)
+        child.ownership = dataclasses.replace(child.ownership, author=self._state.author_for(stored, child.known_marks))
+        child.manifest = child.ownership.prepared(child.manifest, stored)
 
     async def _resource_of(self, manifest: Raw) -> Resource:
         """Return the resource of a child. One that an earlier child defines need not be served yet."""
@@ -252,13 +203,13 @@ class ChildSync:
             return resource
         raise ValueError(f"cluster.sync(): {manifest['kind']} {reference(manifest)} precedes its CRD; list that first")
 
-    def _check_watched(self, child: _Child | Unchanged, is_create_only: bool = False) -> None:
+    def _check_watched(self, child: _Child) -> None:
         """Raise `ValueError` unless a watch in `owns=` covers a child. Without one, it could never be pruned."""
         resource, unmatched = child.resource, None
         for one in self._parent.owned:
             if one.resource.matches_kind(resource):
                 # An existing create-only child keeps its own labels, so those of the manifest prove nothing.
-                if is_create_only or one.watch.selects_labels(child.manifest):
+                if child.ownership.options.is_create_only or one.watch.selects_labels(child.manifest):
                     return
                 unmatched = unmatched or one.watch
         if unmatched is None:
@@ -271,7 +222,8 @@ class ChildSync:
             f"({unmatched.label_selector}), so it would not be watched; change its labels or the selector"
         )
 
-    async def _reject_pruning(self, pruner: Pruner, children: Collection[_Child]) -> None:
+    async def _reject_pruning(self, label: str, children: Collection[_Child]) -> None:
+        pruner = Pruner(self._parent, self._executor, label, self._synced.has)
         keys = {_key_of(child.resource, child.manifest) for child in children}
         for resource, raw in await pruner.unlisted():
             if _key_of(resource, raw) not in keys and pruner.would_delete(resource, raw):
@@ -281,13 +233,9 @@ class ChildSync:
                     "delete them"
                 )
 
-    async def _check_stored(self, child: _Child) -> None:
+    async def _check_stored(self, child: _Child, marks: Marks) -> None:
         """Raise before any write if the cache suggests, and the server confirms, that a child is not ours to write."""
-        options = child.options
-        if options.is_cross_namespace:
-            CrossNamespaceChildren(self._parent, self._executor).check_watched(child.manifest)
-        if (marks := child.known_marks) is None:
-            return
+        options = child.ownership.options
         is_suspect = marks.group not in (None, options.group) or decide_write(marks, options) is WriteAction.REJECT
         # Only `managedFields` tells a second installation from a backup that was applied over the child.
         is_contested = self._state.author.installation not in (None, child.ownership.author.installation)
@@ -297,9 +245,9 @@ class ChildSync:
 
     def _check_not_taken(self, child: _Child, live: Raw) -> None:
         marks = child.ownership.marks_of(live, self._state.author.operator)
-        if decide_write(marks, child.options) is WriteAction.REJECT:
+        if decide_write(marks, child.ownership.options) is WriteAction.REJECT:
             self._executor.planner(child.ownership).report(WriteAction.REJECT, live, marks)
-        if marks.group in (None, child.options.group):
+        if marks.group in (None, child.ownership.options.group):
             return
         # Each controller would overwrite the label, and so trigger the other, forever.
         if other_controllers := self._parent.other_controllers(marks):
@@ -308,7 +256,7 @@ class ChildSync:
                 f"list it in only one. To move it, remove its label {GROUP_LABEL} while the operator is stopped"
             )
 
-    def _reserve(self, group: str, children: Iterable[_Child | Unchanged]) -> None:
+    def _reserve(self, group: str, children: Iterable[_Child]) -> None:
         """Record a group and its children, or raise `ValueError` if they conflict, also with another call's."""
         if group in self._synced.groups:
             raise ValueError(
@@ -322,28 +270,43 @@ class ChildSync:
                 raise ValueError(
                     f"cluster.sync(): {_describe(child)} is listed twice in this run; remove or rename one"
                 )
-            listed[key] = child.options
+            listed[key] = child.ownership.options
         self._synced.retention.add(listed, self._synced.children, self._state.defaults)
         self._synced.groups.add(group)
         self._synced.children |= listed
 
-    async def _write_all(self, children: Sequence[_Child], failures: Failures) -> list[Body]:
-        if outside := [child for child in children if child.options.is_cross_namespace]:
+    async def _write_all(self, group: str, children: Sequence[_Child], failures: Failures) -> list[Body]:
+        outside = []
+        for child in children:
+            try:
+                if child.ownership.options.is_cross_namespace:
+                    outside.append(child)
+                    CrossNamespaceChildren(self._parent, self._executor).check_watched(child.manifest)
+                if child.known_marks is not None:
+                    await self._check_stored(child, child.known_marks)
+            except ApiError as error:
+                failures.add(child.manifest, error)
+        self._reserve(group, children)
+        if outside:
             await self._prepare_owner(outside)
         stored = []
         for child in children:
+            if failures.blocks(child.manifest):
+                continue
             try:
-                if not failures.blocks(child.manifest):
-                    write = self._write_outside if child.options.is_cross_namespace else self._write
-                    stored.append(await write(child))
+                stored.append(self._skip_if_unchanged(child) or await self._write(child))
             except ApiError as error:
                 failures.add(child.manifest, error)
+                continue
+            replaced = child.known_marks and child.known_marks.provenance
+            if self._state.has_default_name or (replaced and replaced.operator != self._state.author.operator):
+                self._state.note_synced(self._parent.raw, stored[-1])
         return stored
 
     async def _prepare_owner(self, outside: Sequence[_Child]) -> None:
         """Give the owner what deletes its cross-namespace children, in place of what its predecessor had."""
         lifetime = CrossNamespaceChildren(self._parent, self._executor)
-        if not all(child.options.is_retained for child in outside):
+        if not all(child.ownership.options.is_retained for child in outside):
             lifetime.note_listed()
             await lifetime.prepare()
         known = [child.known_marks for child in outside if child.known_marks is not None]
@@ -352,29 +315,23 @@ class ChildSync:
         ):
             await lifetime.delete_anchor_of(uid)
 
-    async def _write_outside(self, child: _Child) -> Body:
-        with CrossNamespaceChildren(self._parent, self._executor).track_write():
-            return await self._write(child)
-
-    def _skip(self, unchanged: Unchanged) -> Body:
-        stored = unchanged.skip(self._executor)
-        if self._state.has_default_name:
-            self._state.note_synced(self._parent.raw, stored)
-        return stored
+    def _skip_if_unchanged(self, child: _Child) -> Body | None:
+        if child.comparison and self._has_waited and not self._executor.comparer.is_current(child.comparison):
+            child.comparison = None
+        return self._executor.skip(child.comparison) if child.comparison and child.comparison.is_no_op else None
 
     async def _write(self, child: _Child) -> Body:
-        if child.unchanged is not None and child.unchanged.is_current(self._executor):
-            return self._skip(child.unchanged)
-        if self._earlier_crds.of(child.manifest) is not None:
-            child.resource = await self._executor.targets.resolve_kind(child.manifest)
-        if child.options.is_create_only:
-            stored = await self._create_once(child)
-        else:
-            stored = await self._executor.apply(child.resource, child.manifest, child.ownership, force=True)
-        replaced = child.known_marks and child.known_marks.provenance
-        if self._state.has_default_name or (replaced and replaced.operator != self._state.author.operator):
-            self._state.note_synced(self._parent.raw, stored)
-        return stored
+        self._has_waited = True
+        with contextlib.ExitStack() as stack:
+            if child.ownership.options.is_cross_namespace:
+                stack.enter_context(CrossNamespaceChildren(self._parent, self._executor).track_write())
+            if self._earlier_crds.of(child.manifest) is not None:
+                child.resource = await self._executor.targets.resolve_kind(child.manifest)
+            if child.ownership.options.is_create_only:
+                return await self._create_once(child)
+            return await self._executor.apply(
+                child.resource, child.manifest, child.ownership, force=True, compared=child.comparison
+            )
 
     async def _create_once(self, child: _Child) -> Body:
         if (cached := self._executor.find_created(child.resource, child.manifest, child.ownership)) is not None:
@@ -393,7 +350,7 @@ class ChildSync:
         return Body.of(await self._executor.mark(child.resource, live, child.ownership))
 
 
-def _describe(child: _Child | Unchanged) -> str:
+def _describe(child: _Child) -> str:
     return f"{child.resource.kind} {reference(child.manifest)}"
 
 

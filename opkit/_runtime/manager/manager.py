@@ -37,6 +37,7 @@ from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.shared_queue import find_problems
 from opkit._runtime.apply.manager_migration import ManagerMigration
 from opkit._runtime.apply.state import ApplyState
+from opkit._runtime.children.marks import OwnershipRules
 from opkit._runtime.children.ownership import Author
 from opkit._runtime.children.state import ChildrenState
 from opkit._runtime.controller.current_state import LAST_PATCH
@@ -570,6 +571,7 @@ class Manager:
             ApplyState(ManagerMigration(cluster, settings.name, names)),
             Author(settings.name, installation),
             defaults=defaults,
+            rules=OwnershipRules.of(defaults.values),
             now=self.clock.now,
             has_default_name=has_default_name,
             switches=self._switches,

@@ -9,7 +9,7 @@ import pytest
 import opkit
 from opkit._apiserver.writes.options import Options
 from opkit._runtime.apply import apply_comparison
-from opkit._runtime.children.shapes import ShapeComparison, Unchanged
+from opkit._runtime.children.executor import Executor
 from opkit.testing import FakeEventInjector
 from tests.support.sizes import seeds
 from tests.support.work import count_calls
@@ -36,7 +36,7 @@ def env(*names):
 
 def without_shapes(patch):
     """Leave every apply to the full comparison, and let that remember nothing."""
-    patch.setattr(ShapeComparison, "find_unchanged", lambda *_: None)
+    patch.setattr(Executor, "compare_unmarked", lambda *_: None)
     patch.setattr(apply_comparison, "_digest", lambda *_: None)
 
 
@@ -171,7 +171,7 @@ def history(seed):
 @pytest.mark.parametrize("seed", seeds(40))
 @pytest.mark.full(keep=2)
 def test_shapes_skip_exactly_what_the_full_comparison_skips(seed, monkeypatch, mocker):
-    skip = mocker.spy(Unchanged, "skip")
+    skip = mocker.spy(Executor, "skip")
     with_shapes = history(seed)
     assert skip.called
     without_shapes(monkeypatch)
@@ -263,6 +263,25 @@ def test_a_child_that_changes_while_an_earlier_one_is_written_is_applied_as_it_w
     op.modify(("configmaps", "second"), {"data": {"a": "edited"}})
     op.advance(6)
     assert results == [{"a": "listed"}] * 3
+
+
+@pytest.mark.parametrize("verb", ["sync", "apply"])
+@pytest.mark.parametrize("unset", [{}, {"command": None}])
+def test_a_changed_child_is_compared_once(registry, event_injector, mocker, verb, unset):
+    @opkit.reconcile(APPS, owns=OWNS, registry=registry)
+    async def reconcile(body, cluster):
+        child = deployment("web", **body.spec, **unset)
+        await (cluster.sync([child]) if verb == "sync" else cluster.apply(child, body))
+
+    op = event_injector(registry)
+    app = op.add("apps", "a")
+    op.drain()
+    op.trigger(app)
+    compare = mocker.spy(apply_comparison.KindModel, "is_no_op")
+    op.modify(app, {"spec": {"image": "web:2"}})
+    op.drain()
+    assert op.get("deployments", "web").meta["generation"] == 2
+    assert compare.call_count == 1
 
 
 def test_the_memory_of_shapes_is_bounded(syncing, monkeypatch, mocker):
