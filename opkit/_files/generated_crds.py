@@ -5,9 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 
 from opkit._core.api.body import Raw
+from opkit._core.api.tool_marks import ARGO_OPTIONS
 from opkit._files import reader
-
-ARGO_OPTIONS = "argocd.argoproj.io/sync-options"
 
 NOT_PRUNED = {
     ARGO_OPTIONS: "Prune=false,Delete=false",

@@ -17,7 +17,8 @@ from opkit._cli.manifests.rules import RoleScope, Rule
 from opkit._cli.manifests.serialization import as_yaml
 from opkit._cli.manifests.workload import deployment, disruption_budget, lease, namespace
 from opkit._core.api.body import Raw
-from opkit._files.generated_crds import ARGO_OPTIONS, NOT_PRUNED
+from opkit._core.api.tool_marks import ARGO_OPTIONS
+from opkit._files.generated_crds import NOT_PRUNED
 from opkit._registry.plan.plan import Plan
 
 MARK = "# Made by opkit generate: change the handlers or its options, and run it again.\n"

@@ -15,7 +15,7 @@ from opkit._runtime.apply.recovery import Rejection, Step, next_step
 from opkit._runtime.apply.remedies import CREATE_ONCE, changed_by_admission
 from opkit._runtime.apply.repair import repair_collisions
 from opkit._runtime.apply.request import IF_ABSENT, ApplyRequest, Attempt, Planner
-from opkit._runtime.apply.state import ApplyState
+from opkit._runtime.apply.state import ApplyState, name_key
 from opkit._runtime.apply.stored import read_stored
 from opkit.errors import ApiError, Conflict
 
@@ -41,15 +41,14 @@ class AttemptLoop:
 
     async def run(self, attempt: Attempt | None) -> Raw:
         """Apply the manifest, and return the response. Raises `AlreadyOwned`, or another `ApiError`."""
-        meta = self.request.body["metadata"]
-        path = self.request.resource.path(meta.get("namespace"), meta["name"])
+        key = name_key(self.request.resource, self.request.body["metadata"])
         # After a failure, the next apply starts over, because the fields may not have been taken yet.
-        forced = self.state.forced.pop(hash((path, self.request.manager)), None)
+        forced = self.state.forced.get(self.request.manager, {}).pop(key, None)
         is_first = forced is None or any(hash(identity(raw)) != forced for raw in self.cached)
         # Force takes the conflicting fields from a former manager, and with them the evidence that it is ours.
         self._defers_force = self.request.force and self.request.handled is not None and is_first
         if attempt is None and not self._may_have_co_owner():
-            attempt = self.planner.plan_unread(self.request.body, self.cached, self.state.uncached.get(path))
+            attempt = self.planner.plan_unread(self.request.body, self.cached, self.state.uncached.get(key))
         attempt = await self._migrated(attempt or await self.plan())
         for tries_left in reversed(range(_ATTEMPTS)):
             try:
@@ -61,7 +60,7 @@ class AttemptLoop:
             self._warn_of_admission(attempt.body, response)
             self._has_adopted = self._has_adopted or attempt.is_adoption
             if not await self._migrate(attempt.body, response) and not attempt.needs_second_apply:
-                self._remember(path, attempt.body, response)
+                self._remember(key, attempt.body, response)
                 return response
             attempt = await self.planner.plan(self.request, response)  # the next apply removes the dropped fields
         raise self._keeps_changing()
@@ -169,12 +168,12 @@ class AttemptLoop:
                 CREATE_ONCE,
             )
 
-    def _remember(self, path: str, sent: Raw, response: Raw) -> None:
-        self.state.uncached.pop(path, None)
+    def _remember(self, key: int, sent: Raw, response: Raw) -> None:
+        self.state.uncached.pop(key, None)
         if not self.cached and (known := self.planner.summarize(self.request.body, sent, response)):
-            self.state.uncached[path] = known
+            self.state.uncached[key] = known
         if self.request.force and self.request.handled is not None:
-            self.state.forced[hash((path, self.request.manager))] = hash(identity(response))
+            self.state.forced[self.request.manager][key] = hash(identity(response))
 
     def _keeps_changing(self) -> Conflict:
         body = self.request.body

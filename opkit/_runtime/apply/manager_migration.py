@@ -56,6 +56,10 @@ class ManagerMigration:
         """Record that a field manager is in use, so that it is not mistaken for a former one."""
         self._current.add(manager)
 
+    def forget(self, uid: str, manager: str) -> None:
+        """Forget the takeover of a deleted child's fields."""
+        self._taken.pop((uid, manager), None)
+
     def has_former_manager(self, body: Raw, handled: str | None, entries: list[Raw]) -> bool:
         """Return whether an apply would take over fields from a former field manager in these `managedFields`."""
         live = {"metadata": {"managedFields": entries}}

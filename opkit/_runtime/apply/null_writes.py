@@ -12,10 +12,10 @@ from collections.abc import Awaitable, Callable, Iterator
 from typing import Any
 
 from opkit._client.transport.retries import is_denied_by_admission, is_transient
-from opkit._core.api.body import Raw, reference
+from opkit._core.api.body import Raw
 from opkit._core.api.resource import Resource
 from opkit._runtime.apply.no_op_applies import CachedApply
-from opkit._runtime.apply.state import ApplyState
+from opkit._runtime.apply.state import ApplyState, name_key
 from opkit._runtime.writer.field_managers import applied_by
 from opkit._runtime.writer.parse_errors import causes_of, is_parse_error
 from opkit._runtime.writer.unset_fields import UnsetFields, keep_emptied_structs
@@ -46,7 +46,7 @@ class NullForms:
             stored = await self.read() if must_read else {"metadata": {"managedFields": entries}}
             return applied_by(stored or {}, comparison.request.manager) or {}
 
-        child = (self.resource, reference(self.manifest))
+        child = name_key(self.resource, self.manifest["metadata"])
         if child in self.state.needs_nulls and await comparison.find_no_op(self.manifest):
             self._is_final = True
             return self.manifest
@@ -78,7 +78,7 @@ class NullForms:
     def note_accepted(self) -> None:
         """Record that the server has accepted the last body."""
         if self._rejection is not None:
-            self.state.needs_nulls[(self.resource, reference(self.manifest))] = None
+            self.state.needs_nulls[name_key(self.resource, self.manifest["metadata"])] = None
 
 
 def _is_about_content(error: ApiError) -> bool:

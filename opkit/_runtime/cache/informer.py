@@ -70,6 +70,8 @@ class Informer:
         """The functions to call with an object's UID after it was added to the cache, changed or removed."""
         self.trackers: list[Callable[[Change], None]] = []
         """The functions that get each change last, because they may drop state that the other listeners need."""
+        self.list_listeners: list[Callable[[str | None], None]] = []
+        """The functions to call with the namespace of each complete list."""
         self._now = now
         self._listed: dict[str | None, float] = {}
         """By namespace (`None` for the whole cluster): when the last list ended, or `-inf` during the first."""
@@ -103,6 +105,8 @@ class Informer:
                 dependents.end_list(namespace)
             for handler in self.event_handlers:
                 handler.end_list()
+            for listener in self.list_listeners:
+                listener(namespace)
 
     def dispatch(self, changes: list[Change]) -> None:
         """Pass changes of the cache to the listeners."""

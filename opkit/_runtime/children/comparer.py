@@ -10,6 +10,7 @@ from opkit._core.api.marks import PARTS
 from opkit._core.api.resource import Resource
 from opkit._runtime.apply.no_op_applies import Comparison, Fields, OwnedCache, fields_of
 from opkit._runtime.cache.applied_fields import PackedEntries
+from opkit._runtime.children.inherited import needed_opt_out
 from opkit._runtime.children.manifests import add_owner
 from opkit._runtime.children.ownership import Ownership, has_same_marks
 from opkit._runtime.children.shapes import Shape, common_marks, is_plain, split_fields
@@ -53,7 +54,9 @@ class Comparer:
             except KeyError:
                 shape = self._shape_of(resource, cached, ownership)
                 model.shapes.put(key, shape, packed.size + len(repr(common)))
-            if shape is None:
+            if shape is None or (
+                "ownerReferences" not in child["metadata"] and needed_opt_out(manifest, ownership.owner)
+            ):
                 return None
             fields = shape.fields
             sent = shape.marked(manifest, child)

@@ -7,7 +7,6 @@ Templates are left as they are: a change would roll Pods, and a selector may nam
 from __future__ import annotations
 
 import dataclasses
-import json
 from collections.abc import Sequence
 from typing import Any
 
@@ -16,7 +15,7 @@ from opkit._core.api.children import annotation_of, labeled_owner_of
 from opkit._core.api.external_records import ExternalRecord, is_set, record_key, stored_id
 from opkit._core.api.marks import EXTERNAL_PREFIX, PARTS, InManifest, find_mark
 from opkit._core.api.owner_references import qualified_kind, reference_to
-from opkit._core.api.watch import LAST_APPLIED
+from opkit._core.api.tool_marks import LEFT_OUT
 from opkit._runtime.children.marks import RELEASED, RETAINED
 
 
@@ -57,8 +56,6 @@ class CopiedMarks:
                 return value | {part: self._cleaned_map(part, value[part]) for part in PARTS if part in value}
             case ["metadata", part], _:
                 return self._cleaned_map(part, value)
-            case ["metadata", "annotations", key], _ if key == LAST_APPLIED:
-                return self._cleaned_last_applied(value)
         return value
 
     def _cleaned_map(self, part: str, values: Any) -> Any:
@@ -67,36 +64,25 @@ class CopiedMarks:
         cleaned = {}
         for key, value in values.items():
             if not self._is_copied(part, key, value):
-                cleaned[key] = self._cleaned_last_applied(value) if key == LAST_APPLIED else value
+                cleaned[key] = value
             elif (own := _value_of(self.stored, part, key)) is not None:
                 cleaned[key] = own
         return cleaned
 
-    def _cleaned_last_applied(self, text: Any) -> Any:
-        """Return a source's last `kubectl apply` without marks, which kubectl would remove from the target."""
-        if all(text != annotation_of(source, LAST_APPLIED) for source in self._other_sources()):
-            return text
-        try:
-            applied = json.loads(text)
-            meta = applied["metadata"]
-            found = [(part, key) for part in PARTS for key in meta.get(part) or () if find_mark(part, key)]
-            for part, key in found:
-                del meta[part][key]
-        except (AttributeError, KeyError, TypeError, ValueError, RecursionError):
-            return text
-        return json.dumps(applied, separators=(",", ":"), ensure_ascii=False) + "\n" if found else text
-
     def _is_copied(self, part: str, key: str, value: Any) -> bool:
+        if (tool_mark := LEFT_OUT.get((part, key))) is not None:
+            return any(tool_mark.is_inherited(value, source, self.target) for source in self.other_sources())
         if (mark := find_mark(part, key)) is None or not isinstance(value, str):
             return False
         if mark.in_manifest is InManifest.WITH_USER_VALUE and value not in (RETAINED, RELEASED):
             return False  # the handler may mean it, and a wrong guess would delete the child
-        sources = self._other_sources()
+        sources = self.other_sources()
         if mark.key == EXTERNAL_PREFIX:
             return any(_is_record_of(source, key, value) and not self._is_clone(source, key) for source in sources)
         return any(value == _value_of(source, part, key) for source in sources)
 
-    def _other_sources(self) -> list[Raw]:
+    def other_sources(self) -> list[Raw]:
+        """Return the sources, except the target itself."""
         target = (qualified_kind(self.target), reference(self.target))
         return [source for source in self.sources if (qualified_kind(source), reference(source)) != target]
 

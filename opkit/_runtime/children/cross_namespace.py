@@ -19,7 +19,6 @@ from typing import Any, Literal
 
 from opkit._client.transport.retries import has_unknown_outcome
 from opkit._core.api.body import Raw, finalizers, identity, is_deleting, metadata, reference
-from opkit._core.api.children import CHILDREN_FINALIZER
 from opkit._core.api.marks import ANCHOR_LABEL, OWNER_LABEL
 from opkit._core.api.owner_references import reference_to, references_of
 from opkit._core.api.protocol import ClusterApi, is_optional_request
@@ -31,6 +30,7 @@ from opkit._runtime.children.executor import Executor
 from opkit._runtime.children.failures import Failures
 from opkit._runtime.children.lifetimes import Lifetime
 from opkit._runtime.children.marks import is_cross_namespace, read_marks
+from opkit._runtime.children.own_finalizers import finalizer_name
 from opkit._runtime.children.parent import Parent
 from opkit._runtime.writer import finalizer_list
 from opkit._runtime.writer.concurrency import map_concurrently
@@ -43,11 +43,6 @@ _TEMPORARY = "-temporary"
 
 # The API server's default limit on the duration of a request, in seconds.
 _REQUEST_TIMEOUT = 60.0
-
-
-def finalizer_name(operator: str) -> str:
-    """Return the name of the finalizer that deletes an operator's cross-namespace children."""
-    return CHILDREN_FINALIZER + dns_label(operator)[:51].rstrip("-")
 
 
 async def has_orphaned_anchor(server: ClusterApi, writer: Writer, operator: str, owner: Raw) -> bool:

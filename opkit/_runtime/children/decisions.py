@@ -131,6 +131,11 @@ def _may_be_released(marks: Marks, options: ChildOptions) -> bool:
     return options.needs_marks_to_adopt and has_lost_reference
 
 
+def is_deleted_with_owner(marks: Marks) -> bool:
+    """Return whether the garbage collector or opkit's finalizer would delete a child for its owner."""
+    return marks.controller in _SAME_NAME and (marks.has_reference or marks.keep is None)
+
+
 def is_origin_evidence(marks: Marks, action: WriteAction) -> bool:
     """Return whether only the field manager of `opkit/origin` shows a release, until `opkit/keep` is stored."""
     return action is WriteAction.RELEASE and marks.keep is None and marks.is_origin_reverted

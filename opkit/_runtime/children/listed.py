@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from opkit._core.api.body import Body, Raw
-from opkit._core.api.children import CreateOnly, Retained
+from opkit._core.api.children import CreateOnly, Retained, is_kept
 from opkit._crd.library_objects import is_library_object
 from opkit._crd.objects import as_json
 from opkit._runtime.children.manifests import list_of, manifest_of
@@ -50,6 +51,21 @@ def unpack(body: Any, manifests: list[Listed], is_create_only: bool = False, is_
     manifest = manifest_of(body, "sync", overwrites=not is_create_only) if is_checked else as_json(body)
     manifests.append(Listed(manifest, is_create_only, is_retained, is_checked))
     return len(manifests) - 1
+
+
+def retained_names(bodies: Iterable[Any]) -> list[Listed]:
+    """Return the retained children as create-only manifests without content. Skip the arguments that are invalid."""
+    manifests: list[Listed] = []
+    for body in bodies:
+        with contextlib.suppress(TypeError, ValueError):
+            unpack(body, manifests, is_create_only=True)
+    retained = []
+    for manifest, _, is_retained, _ in manifests:
+        if is_retained or is_kept(manifest):
+            meta = {key: value for key, value in manifest["metadata"].items() if key in ("name", "namespace")}
+            named = {"apiVersion": manifest["apiVersion"], "kind": manifest["kind"], "metadata": meta}
+            retained.append(Listed(named, is_create_only=True, is_retained=True, is_checked=True))
+    return retained
 
 
 def pack(layout: Any, stored: Sequence[Body]) -> Body | None:

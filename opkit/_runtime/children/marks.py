@@ -22,6 +22,7 @@ from opkit._core.api.marks import (
     PROVENANCE_ANNOTATION,
 )
 from opkit._core.api.owner_references import controller_of, has_same_name, qualified_kind, reference_to, references_of
+from opkit._core.api.resource import Resource
 from opkit._core.config.defaults import UNDECLARED, Defaults
 from opkit._kubemodel import field_sets
 from opkit._runtime.apply.restorers import PROVENANCE_PATH
@@ -175,6 +176,23 @@ def owner_name(owner: Raw, child: Raw) -> str:
 def origin_of(child: Raw, operator: str, owner: Raw, uid: str) -> str:
     """Return the value of a child's `opkit/origin`, with the parts of a `Provenance`."""
     return f"{operator}:{reference(child)}:{owner_name(owner, child)}:{uid}"
+
+
+def recorded_owner(child: Raw, operator: str, resource: Resource) -> Raw | None:
+    """Return the name and the UID that an operator has recorded for a child's owner, if that has a certain kind."""
+    if (provenance := _provenance_of(child)) is None or provenance.operator != operator:
+        return None
+    kind, _, path = provenance.owner.partition("/")
+    namespace, _, name = path.rpartition("/")
+    owner = named_owner(resource, name, namespace or metadata(child).get("namespace"), provenance.uid)
+    is_same_group = annotation_of(child, OWNER_KIND_ANNOTATION) in (None, qualified_kind(owner))
+    return owner if kind == resource.kind and is_same_group else None
+
+
+def named_owner(resource: Resource, name: str, namespace: str | None, uid: str) -> Raw:
+    """Return a body that only identifies an owner."""
+    meta = {"name": name, "namespace": namespace if resource.namespaced else None, "uid": uid}
+    return {"apiVersion": resource.api_version, "kind": resource.kind, "metadata": meta}
 
 
 def _provenance_of(live: Raw) -> Provenance | None:

@@ -19,6 +19,7 @@ from opkit._core.api.marks import (
 from opkit._core.api.owner_references import controller_of, has_same_name, qualified_kind, references_of
 from opkit._runtime.apply.field_record import record_key
 from opkit._runtime.children.decisions import ChildOptions, PruneAction, WriteAction, decide_write, needs_origin
+from opkit._runtime.children.inherited import with_opt_out
 from opkit._runtime.children.marks import RELEASED, RETAINED, Marks, Relation, origin_of, read_marks
 
 _OWNING = (WriteAction.OWN, WriteAction.ADOPT)
@@ -100,7 +101,9 @@ class Ownership:
         if action not in _OWNING:
             meta["ownerReferences"] = self._other_references(manifest)
             meta = {key: value for key, value in meta.items() if value not in ([], {})}
-        return {**manifest, "metadata": meta}
+        marked = {**manifest, "metadata": meta}
+        has_owner = meta.get("ownerReferences") or self._other_references(stored or {})
+        return marked if has_owner else with_opt_out(marked, self.owner, stored)
 
     def changes(self, live: Raw, action: WriteAction, marks: Marks) -> Raw:
         """Return the merge patch of an existing create-only child's metadata, which is empty if it needs none."""

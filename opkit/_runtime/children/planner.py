@@ -12,7 +12,7 @@ import dataclasses
 from collections.abc import Sequence
 
 from opkit._core.api.body import Raw, identity, is_deleting, metadata
-from opkit._core.api.children import annotation_of
+from opkit._core.api.children import annotation_of, is_kept
 from opkit._core.api.marks import KEEP_ANNOTATION, OWNER_KIND_ANNOTATION, OWNER_LABEL
 from opkit._core.api.owner_references import has_same_name, reference_to, references_of
 from opkit._core.api.protocol import ClusterApi, is_optional_request
@@ -22,6 +22,7 @@ from opkit._runtime.apply.request import IF_ABSENT, ApplyRequest, Attempt, Plann
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.children.collector_wait import CollectorWait
 from opkit._runtime.children.decisions import WriteAction, decide_write, is_origin_evidence
+from opkit._runtime.children.inherited import extended_options, with_opt_out
 from opkit._runtime.children.marks import Marks
 from opkit._runtime.children.owner_changes import has_changed
 from opkit._runtime.children.ownership import ORIGIN_KEYS, Ownership
@@ -47,8 +48,9 @@ class ChildPlanner(Planner):
         return self.ownership.is_settled(manifest, cached, self.state.author.operator)
 
     def may_stay_unowned(self, manifest: Raw, cached: Raw) -> bool:
-        is_kept = annotation_of(cached, KEEP_ANNOTATION) is not None
-        return (self.ownership.options.needs_marks_to_adopt or is_kept) and not self._is_settled(manifest, cached)
+        return (self.ownership.options.needs_marks_to_adopt or is_kept(cached)) and not self._is_settled(
+            manifest, cached
+        )
 
     def plan_unread(self, manifest: Raw, cached: Sequence[Raw], known: Uncached | None) -> Attempt | None:
         if cached:
@@ -148,6 +150,23 @@ class ChildPlanner(Planner):
             is_optional_request.reset(token)
 
 
+@dataclasses.dataclass(eq=False, slots=True)
+class TrackedPlanner(Planner):
+    """Plan an apply without an owner, whose manifest has the handled object's place in another tool."""
+
+    source: Raw
+
+    def plan_unread(self, manifest: Raw, cached: Sequence[Raw], known: Uncached | None) -> Attempt | None:
+        return None  # the object may have an owner, or a user's options
+
+    async def plan(self, request: ApplyRequest, live: Raw | None) -> Attempt:
+        attempt = await Planner.plan(self, request, live)
+        if not references_of(live or {}):
+            attempt.body = with_opt_out(request.body, self.source, live)
+            attempt.obsolete = extended_options(live or {}, attempt.body, self.source)
+        return attempt
+
+
 def _without_owner_kind(manifest: Raw) -> Raw:
     """Return a manifest that does not rewrite an older child only to add its owner's kind."""
     if annotation_of(manifest, OWNER_KIND_ANNOTATION) is None:
@@ -170,7 +189,10 @@ def _obsolete_marks(live: Raw, body: Raw, ownership: Ownership) -> list[FieldPat
     for key in ORIGIN_KEYS if ownership.may_record_origin else ():
         if (wanted := annotation_of(body, key)) and annotation_of(live, key) not in (None, wanted):
             paths.append(path_of("metadata", "annotations", key))  # an apply without force would conflict on it
-    return paths
+    is_adopted = ownership.options.group is None and reference_to(body, ownership.reference["uid"]) is not None
+    if is_adopted and is_kept(live) and not is_kept(body):
+        paths.append(path_of("metadata", "annotations", KEEP_ANNOTATION))  # it would release the child again
+    return paths + extended_options(live, body, ownership.owner)
 
 
 def _pinned(raw: Raw) -> Raw:

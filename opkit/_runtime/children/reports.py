@@ -114,7 +114,8 @@ class Reports:
     def __init__(self) -> None:
         self.post_event: Callable[[Raw, str], None] = lambda owner, message: None
         """A function that posts the Event for an adoption."""
-        self._warned: BoundedDict[int, None] = BoundedDict(_MAX_WARNED)
+        self._warned: BoundedDict[str, set[int]] = BoundedDict(_MAX_WARNED)
+        """The hashes of the warnings, by UID or, for an owner reference, by kind."""
 
     @contextlib.contextmanager
     def adoption(self, child: Raw, ownership: Ownership, *, is_adoption: bool) -> Iterator[None]:
@@ -167,8 +168,42 @@ class Reports:
         keep = f"To keep it, even beyond its owner, annotate it with {KEEP_ANNOTATION}=true"
         self._warn(live, f"is no longer listed, but is not pruned, because {reason}. {remedy}. {keep}.")
 
+    def invalid_reference(self, manifest: Raw, owner: Raw) -> None:
+        """Warn about an owner reference that is left out, once for each pair of kinds."""
+        if self._is_new(manifest["kind"], owner["kind"]):
+            logger.warning(
+                "%s is written without its owner reference to %s, which is not in that namespace. Kubernetes would "
+                "delete the object or the reference. Remove it from metadata.ownerReferences.",
+                escape_line(describe(manifest)),
+                escape_line(f"{owner['kind']} {owner['name']}"),
+            )
+
+    def not_released(self, live: Raw, owner: Raw) -> None:
+        """Warn about an annotated object that is not on record as a child."""
+        self._warn(
+            live,
+            f"has the annotation {KEEP_ANNOTATION}, but another client has made {escape_line(describe(owner))} its "
+            "owner, so it may still be deleted with that. To keep it, remove its owner reference.",
+        )
+
+    def keeps_reverting(self, live: Raw) -> None:
+        """Warn that a release or a repair does not last."""
+        self._warn(
+            live,
+            "may still be deleted, because another client or a webhook keeps restoring its owner reference, or the "
+            "metadata from its owner. To find that client, run kubectl get -o yaml --show-managed-fields.",
+        )
+
+    def forget(self, uid: str) -> None:
+        """Forget the warnings about a deleted object."""
+        self._warned.pop(uid, None)
+
     def _warn(self, live: Raw, text: str, advice: str = "") -> None:
-        if (key := hash((identity(live), text))) in self._warned:
-            return
-        self._warned[key] = None
-        logger.warning("%s %s", describe(live), f"{text} {advice}".rstrip())
+        if self._is_new(identity(live), text):
+            logger.warning("%s %s", describe(live), f"{text} {advice}".rstrip())
+
+    def _is_new(self, subject: str, text: str) -> bool:
+        warned = self._warned.setdefault(subject, set())
+        is_new = hash(text) not in warned
+        warned.add(hash(text))
+        return is_new

@@ -11,14 +11,14 @@ from typing import NamedTuple
 
 from opkit._core.api.body import Raw
 from opkit._core.api.marks import OWNER_LABEL, OWNERSHIP_MARKS, PARTS, PROVENANCE_ANNOTATION, find_mark
-from opkit._core.api.watch import LAST_APPLIED
+from opkit._core.api.tool_marks import LEFT_OUT
 from opkit._kubemodel.field_sets import field, name_of
 from opkit._runtime.apply.owned_fields import OwnedFields
 from opkit._runtime.children.marks import origin_of
 from opkit._runtime.children.ownership import Ownership
 
 _NOTHING: Raw = {}
-_REWRITTEN = ("opkit/", LAST_APPLIED)
+_REWRITTEN = ("opkit/", *(key for _, key in LEFT_OUT))
 _COMMON_LABELS = [key for part, key in OWNERSHIP_MARKS if part == "labels" and key != OWNER_LABEL]
 _COMMON_ANNOTATIONS = [key for part, key in OWNERSHIP_MARKS if part == "annotations" and key != PROVENANCE_ANNOTATION]
 
@@ -54,7 +54,7 @@ def is_plain(meta: Raw) -> bool:
         for key in values:
             if key.startswith(_REWRITTEN):
                 return False
-    return "ownerReferences" not in meta
+    return "ownerReferences" not in meta and "finalizers" not in meta
 
 
 def common_marks(child: Raw, ownership: Ownership) -> Hashable:

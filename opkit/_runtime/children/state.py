@@ -7,13 +7,14 @@ import time
 from collections.abc import Callable
 from typing import NamedTuple
 
-from opkit._core.api.body import Raw, identity
+from opkit._core.api.body import Raw, identity, is_deleting
 from opkit._core.api.resource import Resource
 from opkit._core.config.defaults import DefaultsInEffect
 from opkit._core.config.switches import Switches
-from opkit._runtime.apply.state import ApplyState, bounded
+from opkit._runtime.apply.state import ApplyState, bounded, name_key
 from opkit._runtime.children.lifetimes import Lifetime
 from opkit._runtime.children.marks import UNDECLARED_RULES, Marks, OwnershipRules
+from opkit._runtime.children.own_finalizers import OwnFinalizers
 from opkit._runtime.children.ownership import Author
 from opkit._runtime.children.reports import Reports
 
@@ -42,6 +43,7 @@ class ChildrenState:
     """Whether another operator may have the same name and field managers."""
     has_name_conflict: bool = False
     """Whether such an operator has claimed a child."""
+    finalizers: OwnFinalizers = dataclasses.field(default_factory=OwnFinalizers)
     reports: Reports = dataclasses.field(default_factory=Reports)
     resources: dict[tuple[str, str], Resource] = dataclasses.field(default_factory=dict)
     """By API version and kind: the resource that `sync` has last discovered."""
@@ -53,6 +55,18 @@ class ChildrenState:
     """By owner UID, and group or child UID: the number of consecutive runs during which the owner has changed."""
     lifetimes: dict[str, Lifetime] = dataclasses.field(default_factory=bounded)
     """By owner UID: what is known about its cross-namespace children."""
+
+    def forget(self, resource: Resource, raw: Raw, is_deleted: bool) -> None:
+        """Forget a child or an owner that is no longer cached. Unless `is_deleted`, it may have left a selector."""
+        uid = identity(raw)
+        self.applies.forget(name_key(resource, raw["metadata"]), uid)
+        self.reports.forget(uid)
+        self.synced.pop(hash(uid), None)
+        for key in [key for key in self.postponed if uid in key]:
+            del self.postponed[key]
+        if is_deleted or is_deleting(raw):  # the finalizers of an unselected object still need these
+            self.relabeled.pop(uid, None)
+            self.lifetimes.pop(uid, None)
 
     def lifetime_of(self, owner: Raw) -> Lifetime:
         """Return the record of an owner's cross-namespace children, and create it if needed."""

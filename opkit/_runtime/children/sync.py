@@ -6,30 +6,44 @@ See rules 13.13 to 13.19 in the specification.
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import dataclasses
+import logging
 from collections.abc import Collection, Iterable, Sequence
 from typing import Any
 
-from opkit._core.api.body import Body, Raw, metadata, reference
+from opkit._core.api.body import Body, Raw, identity, metadata, reference
 from opkit._core.api.children import DATA_KINDS, group_label_value
 from opkit._core.api.marks import GROUP_LABEL, KEEP_ANNOTATION, PARTS
 from opkit._core.api.resource import Resource
 from opkit._runtime.apply.no_op_applies import Comparison
+from opkit._runtime.children.collector_wait import FinalizerPostponed
+from opkit._runtime.children.copied_lifetime import without_copies
 from opkit._runtime.children.copied_marks import CopiedMarks
 from opkit._runtime.children.cross_namespace import CrossNamespaceChildren
-from opkit._runtime.children.decisions import ChildOptions, WriteAction, decide_write
+from opkit._runtime.children.decisions import ChildOptions, WriteAction, decide_write, is_deleted_with_owner
 from opkit._runtime.children.definitions import Definitions
 from opkit._runtime.children.executor import Executor
 from opkit._runtime.children.failures import Failures
-from opkit._runtime.children.listed import Listed, pack, unpack
+from opkit._runtime.children.listed import Listed, pack, retained_names, unpack
 from opkit._runtime.children.manifests import add_owner, manifest_of, owner_reference
 from opkit._runtime.children.marks import Marks, Relation, is_cross_namespace
 from opkit._runtime.children.ownership import Ownership, has_same_marks
 from opkit._runtime.children.parent import Parent
 from opkit._runtime.children.pruning import Pruner
+from opkit._runtime.children.reports import describe
 from opkit._runtime.children.retention import ChildKey, Retention
-from opkit.errors import AlreadyExists, ApiError
+from opkit._runtime.writer.writer import version_of
+from opkit.errors import AlreadyExists, ApiError, Conflict, NotFound, is_not_leading
+
+logger = logging.getLogger("opkit.objects")
+
+# Attempts to mark a child that keeps changing.
+_TRIES = 4
+
+# Seconds for which a cancelled call still detaches retained children.
+_AFTER_CANCELLATION = 2.0
 
 
 class Synced:
@@ -55,6 +69,8 @@ class _Child:
     """The marks of the cached child, if they differ from the manifest's."""
     comparison: Comparison | None = None
     """The comparison with the cached child, if its shape allowed one before the first write."""
+    listed_finalizers: Collection[str] = ()
+    """The finalizers in the handler's manifest, including those that are left out."""
 
 
 class ChildSync:
@@ -85,17 +101,28 @@ class ChildSync:
                 "would delete each other's children; rename one with controller="
             )
         label = group_label_value(name)
-        layout = [unpack(body, self._manifests) for body in bodies]
-        children = []
-        for listed in self._manifests:
-            self._earlier_crds.add(listed.manifest)
-            children.append(self._prepare_cached(listed, label, adopt) or await self._prepare(listed, label, adopt))
         # A finalizer that syncs a backup Job must not delete the server that the reconcile handler created.
         may_prune = self._parent.is_reconciling or group is not None or not bodies
-        if not may_prune:
-            await self._reject_pruning(label, children)
         failures = Failures(is_enabled=self._parent.crosses_namespaces)
-        stored = await self._write_all(name, children, failures)
+        try:
+            layout = [unpack(body, self._manifests) for body in bodies]
+            children = []
+            for listed in self._manifests:
+                self._earlier_crds.add(listed.manifest)
+                children.append(self._prepare_cached(listed, label, adopt) or await self._prepare(listed, label, adopt))
+            if not may_prune:
+                await self._reject_pruning(label, children)
+            stored = await self._write_all(name, children, failures)
+        except (Exception, FinalizerPostponed):
+            await self._detach_retained(bodies, label, adopt)
+            raise
+        except asyncio.CancelledError:  # an earlier write may exceed the handler's timeout in every run
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(_AFTER_CANCELLATION):
+                    await self._detach_retained(bodies, label, adopt)
+            raise
+        if failures.errors:
+            await self._detach_retained(bodies, label, adopt)
         if may_prune:
             await self._prune(label, children, failures)
         failures.check()
@@ -154,11 +181,12 @@ class ChildSync:
         owner = self._parent.raw
         listed = listed._replace(is_retained=listed.is_retained or KEEP_ANNOTATION in (meta.get("annotations") or ()))
         ownership = self._ownership(listed, manifest, resource, label, adopt)
-        manifest = CopiedMarks([owner], manifest, is_child=True).removed_from(manifest)
         if not ownership.options.is_cross_namespace:
             add_owner(manifest, owner, self._reference)
+        manifest = await without_copies(self._executor, resource, CopiedMarks([owner], manifest, is_child=True))
         cached_bodies = self._executor.writer.cached(resource, meta["name"], namespace)
         child = _Child(resource, ownership.prepared(manifest, next(iter(cached_bodies), None)), ownership)
+        child.listed_finalizers = meta.get("finalizers") or ()
         if _key_of(resource, manifest) == _key_of(self._parent.resource, owner):
             raise ValueError(f"cluster.sync(): {_describe(child)} is the handled object, which can't own itself")
         for cached in cached_bodies:
@@ -334,7 +362,11 @@ class ChildSync:
             )
 
     async def _create_once(self, child: _Child) -> Body:
-        if (cached := self._executor.find_created(child.resource, child.manifest, child.ownership)) is not None:
+        if (
+            cached := self._executor.find_created(
+                child.resource, child.manifest, child.ownership, child.listed_finalizers
+            )
+        ) is not None:
             return Body.of(cached)
         # Read first: a create is a write for admission and quotas, even if the object exists.
         live = await self._executor.get(child.resource, child.manifest)
@@ -344,10 +376,39 @@ class ChildSync:
             except AlreadyExists:
                 if (live := await self._executor.get(child.resource, child.manifest)) is None:
                     raise
-        if child.ownership.has_final_marks(child.manifest, live, self._state.author.operator):
-            return Body.of(live)
+        return Body.of(await self._mark(child, live))
+
+    async def _mark(self, child: _Child, live: Raw, tries: int = _TRIES) -> Raw:
+        """Update only the metadata of a child that was just read, and again if it has changed since."""
+        if self._executor.is_final(child.manifest, live, child.ownership, child.listed_finalizers):
+            return live
         self._check_not_taken(child, live)
-        return Body.of(await self._executor.mark(child.resource, live, child.ownership))
+        try:
+            return await self._executor.mark(child.resource, live, child.ownership, child.listed_finalizers)
+        except Conflict:
+            current = await self._executor.get(child.resource, child.manifest) if tries > 1 else None
+            if current is None or identity(current) != identity(live) or version_of(current) == version_of(live):
+                raise
+        return await self._mark(child, current, tries - 1)
+
+    async def _detach_retained(self, bodies: Sequence[Any], label: str, adopt: bool | None) -> None:
+        """Detach the existing children that a failed call has received in `retain`."""
+        for listed in retained_names(bodies):
+            try:
+                child = await self._prepare(listed, label, adopt)
+                if self._executor.find_created(child.resource, child.manifest, child.ownership, ()) is not None:
+                    continue
+                live = await self._executor.get(child.resource, child.manifest)
+                if live and is_deleted_with_owner(child.ownership.marks_of(live, self._state.author.operator)):
+                    await self._mark(child, live)
+            except (TypeError, ValueError, NotFound):
+                continue  # the manifest names no child
+            except ApiError as error:
+                logger.warning(
+                    "Failed to retain %s, which may be deleted with its owner: %s", describe(listed.manifest), error
+                )
+                if not error.status or is_not_leading(error):
+                    return  # the other requests would fail too
 
 
 def _describe(child: _Child) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from opkit._registry.plan.parts import Finalizer, Handler
-from opkit._runtime.children.cross_namespace import finalizer_name
+from opkit._runtime.children.own_finalizers import finalizer_name
 from opkit._runtime.handlers.cluster import Cluster
 
 

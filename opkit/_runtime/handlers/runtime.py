@@ -25,7 +25,7 @@ from opkit._runtime.external.state import ExternalState
 from opkit._runtime.handlers.invoker import Invoker, in_loop_thread, wait_for
 from opkit._runtime.handlers.run import current_run
 from opkit._runtime.handlers.values import Memo
-from opkit._runtime.observers.observer import Observer
+from opkit._runtime.observers.observer import Observer, Write
 from opkit._runtime.recorder.recorder import EventRecorder
 from opkit._runtime.writer.writer import Writer
 
@@ -84,7 +84,12 @@ class Runtime:
             forbidden_lists=self.writer.forbidden_lists,
             switches=self.switches,
         )
-        self.writer.listeners.append(lambda write, response, written_by: _note_own_write(write.body, response))
+        self.writer.listeners.append(self._on_write)
+
+    def _on_write(self, write: Write, response: Raw | None, written_by: WrittenBy | None) -> None:
+        _note_own_write(write.body, response)
+        if write.verb in ("apply", "delete") and written_by is not None and not self.writer.watches(write.resource):
+            self.children.applies.note_unwatched_write(write, written_by[1])
 
     def record(self, write: ClientWrite) -> None:
         """

@@ -12,10 +12,11 @@ from opkit._core.api.body import Raw, metadata
 from opkit._core.api.resource import ResourceSelector, TrackedResource
 from opkit._core.api.watch import WatchOptions
 from opkit._core.config.settings import ConflictStrategy, ReconcileStrategy
-from opkit._registry.plan.parts import NAMESPACES, Filters, Handler, Reference, Secondary
+from opkit._registry.plan.parts import ANCHORS, NAMESPACES, Filters, Handler, Reference, Secondary
 from opkit._runtime.apply.no_op_applies import OwnedCache
 from opkit._runtime.cache.informer import Informer
 from opkit._runtime.cache.predicates import FilterEvaluator, PredicateChain
+from opkit._runtime.children.keeper import Keeper
 from opkit._runtime.handlers.run import ObjectSource
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.manager.modes import Mode
@@ -29,7 +30,7 @@ from opkit._runtime.sources.protection import Protector, Referrers
 from opkit._runtime.sources.reader import SecondaryReader
 from opkit._runtime.sources.referenced import NamespaceSource, Referenced, SelectedNamespaces
 from opkit._runtime.sources.references import ChainedIndex, ReferenceIndex
-from opkit._runtime.sources.secondary import Dependents, owners
+from opkit._runtime.sources.secondary import Dependents, former_owners, owners
 from opkit._runtime.sources.targets import Target, namespace_targets, targets_in
 from opkit._runtime.sources.wait_reports import WaitReports
 
@@ -84,12 +85,34 @@ class Linker:
                 relate=owners(primary, cross_namespace=crosses),
                 owner=primary.current.kind_name,
                 crosses_namespaces=crosses,
+                also_triggers=former_owners(primary, self._runtime.settings.name)
+                if link.controller.plan.health
+                else None,
                 **self._options(link, watch),
             )
+            self._connect_keeper(link, watch)
         else:
             mapper = Mapper(functools.partial(_call, relation.mapper, link.secondary.served_as, self._runtime), primary)
             dependents = Dependents(relate=mapper.names, is_local=mapper.is_local, **self._options(link, watch))
         self._attach(link, watch, dependents)
+
+    def _connect_keeper(self, link: Link, watch: Informer) -> None:
+        if not self._mode.has_watches or link.options == ANCHORS.watch:
+            return  # a released anchor would look like an orphan deletion
+        keeper = Keeper(
+            resource=link.secondary.served_as,
+            store=watch.store,
+            coordinator=link.secondary.coordinator,
+            owner_resource=link.primary.served_as,
+            selector=link.controller.selector,
+            is_in_shards=link.primary.selection.is_ours,
+            writer=self._runtime.writer,
+            state=self._runtime.children,
+        )
+        watch.trackers.append(keeper.on_change)
+        link.primary.caches.informers[link.controller.watch].list_listeners.append(keeper.on_owners_listed)
+        link.primary.keepers.append(keeper)
+        keeper.check_all()
 
     def _connect_reference(self, link: Link, relation: Reference, watch: Informer) -> None:
         controller = link.controller

@@ -38,6 +38,7 @@ from opkit._registry.plan.shared_queue import find_problems
 from opkit._runtime.apply.manager_migration import ManagerMigration
 from opkit._runtime.apply.state import ApplyState
 from opkit._runtime.children.marks import OwnershipRules
+from opkit._runtime.children.own_finalizers import OwnFinalizers
 from opkit._runtime.children.ownership import Author
 from opkit._runtime.children.state import ChildrenState
 from opkit._runtime.controller.current_state import LAST_PATCH
@@ -573,6 +574,7 @@ class Manager:
             defaults=defaults,
             rules=OwnershipRules.of(defaults.values),
             now=self.clock.now,
+            finalizers=OwnFinalizers(settings.name),
             has_default_name=has_default_name,
             switches=self._switches,
         )

@@ -17,6 +17,7 @@ from opkit._core.counters import ControllerCounters
 from opkit._core.reconcile.triggers import Trigger
 from opkit._registry.plan.parts import ControllerPlan, ResourcePlan
 from opkit._runtime.cache.store import Store, first_body
+from opkit._runtime.children.keeper import Keeper
 from opkit._runtime.controller.current_state import CurrentState
 from opkit._runtime.controller.delete_queue import DeleteQueue
 from opkit._runtime.controller.event_handler import EventHandler
@@ -82,6 +83,8 @@ class ServedResource:
     pollers: list[Poller] = dataclasses.field(default_factory=list)
     protectors: list[Protector] = dataclasses.field(default_factory=list)
     """For each kind that this resource refers to, the component that keeps its objects while they are in use."""
+    keepers: list[Keeper] = dataclasses.field(default_factory=list)
+    """For each watch in an `owns=`, the component that releases and repairs its children."""
     selector_exit: SelectorExit | None = None
     """Set if the resource has finalizers, and an object can stop matching all selectors."""
 

@@ -26,7 +26,7 @@ def resume(served: ServedResource) -> None:
         controller.store.freshness.taken_over.update(controller.store)
     served.coordinator.wake()
     reconcile_all(served)
-    _check_finalizers(served)
+    _check_leftovers(served)
 
 
 def reconcile_all(served: ServedResource) -> None:
@@ -48,7 +48,7 @@ def take(served: ServedResource, is_new: Callable[[Raw], bool]) -> None:
                 controller.store.freshness.taken_over.add(uid)
                 controller.event_handler.take(uid)
         controller.scheduler.raise_new_objects()
-    _check_finalizers(served)
+    _check_leftovers(served)
 
 
 def drop_reassigned(served: ServedResource, uids: Collection[str] | None = None) -> None:
@@ -66,10 +66,12 @@ def evict_reassigned(served: ServedResource, options: WatchOptions, uids: Collec
         served.tracker.forget(identity(raw), reference(raw))
 
 
-def _check_finalizers(served: ServedResource) -> None:
-    """Look for finalizers that another replica has left behind: kopf's, and ours on unselected or unused objects."""
+def _check_leftovers(served: ServedResource) -> None:
+    """Look for what another replica has left behind: finalizers that are not needed, and children to release."""
     served.kind.kopf_leftovers.check_later()
     if served.selector_exit is not None:
         served.selector_exit.sweep_again()
     for protector in served.protectors:
         protector.check_all()
+    for keeper in served.keepers:
+        keeper.check_all()

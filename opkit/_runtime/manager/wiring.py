@@ -26,7 +26,7 @@ from opkit._runtime.cache.informer import Informer
 from opkit._runtime.cache.predicates import FilterEvaluator, PredicateChain
 from opkit._runtime.cache.store import first_body
 from opkit._runtime.cache.view import View
-from opkit._runtime.children import cross_namespace
+from opkit._runtime.children.own_finalizers import finalizer_name
 from opkit._runtime.controller.calls import HandlerCalls
 from opkit._runtime.controller.children_cleanup import ChildrenCleanup
 from opkit._runtime.controller.delete_queue import DeleteQueue
@@ -135,7 +135,9 @@ class Wiring:
             kopf_finalizer=kopf_finalizer_of(settings),
             applies=selection.would_attach,
         )
-        tracker = ObjectTracker(WatchedVersion(tracked, caches.stores, selection, finalizers), kind)
+        tracker = ObjectTracker(
+            WatchedVersion(tracked, caches.stores, selection, finalizers), kind, runtime.children.forget
+        )
         served = ServedResource(tracked, plans, kind, caches, selection, finalizers, tracker)
         self._register(served, informers, names)
         siblings: list[Secondaries] = []
@@ -164,6 +166,11 @@ class Wiring:
         kind.selections.append(served.selection)
         kind.primary_stores.update(informer.store for informer in informers)
         kind.undeclared_finalizers.declared.update(finalizer_names)
+        own_finalizers = self._runtime.children.finalizers
+        own_finalizers.declare(served.resource, finalizer_names, served.selection.is_selected)
+        if (kopf := self._runtime.kopf) is not None:
+            hosted = [kopf_finalizer_of(self._runtime.settings)]
+            own_finalizers.declare(served.resource, hosted, lambda _: kopf.serves(served.resource))
         _note_external_fields(kind.external_fields, served.plans)
         if informers and kind.note_write not in writer.listeners:
             writer.listeners.append(kind.note_write)
@@ -175,7 +182,7 @@ class Wiring:
             return self._kinds[resource.kind_key]
         runtime, parallel, kopf = self._runtime, self._runtime.settings.parallel, self._runtime.kopf
         decision_log, kopf_finalizer = DecisionLog(runtime.clock.now), kopf_finalizer_of(runtime.settings)
-        undeclared = UndeclaredFinalizers(kopf_finalizer, own=cross_namespace.finalizer_name(runtime.settings.name))
+        undeclared = UndeclaredFinalizers(kopf_finalizer, own=finalizer_name(runtime.settings.name))
 
         def on_long_run(uid: str, task: asyncio.Task[None]) -> None:
             cached = first_body(kind.primary_stores, uid)

@@ -138,7 +138,7 @@ class KindState:
         Drop the `memo` and finalizer results of an object that is no longer cached, and archive its `opkit explain`
         history.
         """
-        if any(uid in store for store in self._stores()):
+        if self.is_cached(uid):
             return
         if is_deleted:  # an object that has left a selector or moved to another process may return
             self.unsent.forget(uid)
@@ -153,10 +153,14 @@ class KindState:
         Drop an object's `memo` (its handlers' in-memory data), unless it is still cached or awaits a delete handler
         call.
         """
-        if any(uid in store for store in self._stores()):
+        if self.is_cached(uid):
             return
         if not any(uid in pending for pending in self.pending_deletes):
             self.memos.pop(uid, None)
+
+    def is_cached(self, uid: str) -> bool:
+        """Return whether any cache has an object."""
+        return any(uid in store for store in self._stores())
 
     def _stores(self) -> Iterable[Store]:
         return (store for stores in self.stores for store in stores.values())

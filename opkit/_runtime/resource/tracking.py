@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
-from opkit._core.api.body import is_deleting, reference
+from collections.abc import Callable
+
+from opkit._core.api.body import Raw, is_deleting, reference
+from opkit._core.api.resource import Resource
 from opkit._runtime.cache.store import Change, ChangeType
 from opkit._runtime.resource.kind import KindState
 from opkit._runtime.resource.kopf_leftovers import WatchedVersion
@@ -11,7 +14,11 @@ from opkit._runtime.resource.kopf_leftovers import WatchedVersion
 class ObjectTracker:
     """Follow the changes of one resource's caches, after all other listeners."""
 
-    def __init__(self, version: WatchedVersion, kind: KindState) -> None:
+    def __init__(
+        self, version: WatchedVersion, kind: KindState, on_gone: Callable[[Resource, Raw, bool], None]
+    ) -> None:
+        """Create the tracker. `on_gone` gets each object that leaves the last cache, and whether it was deleted."""
+        self._on_gone = on_gone
         self._version = version
         self._finalizers = version.finalizers
         self._kept = version.selection.kept
@@ -35,6 +42,8 @@ class ObjectTracker:
             if has_primaries:
                 self._kept.forget(uid)
             self._kind.forget(uid, reference(body), is_deleted=is_complete)
+            if is_complete or not self._kind.is_cached(uid):
+                self._on_gone(self._version.resource.current, body, is_complete)
         elif is_primary and has_finalizers and (change.type is ChangeType.ADDED or is_deleting(body)):
             self._kind.kopf_leftovers.note(body, self._version)
         if is_primary and (has_finalizers or uid in self._kind.undeclared_finalizers.tracked):

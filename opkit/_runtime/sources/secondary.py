@@ -14,11 +14,13 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from opkit._core.api.body import Raw, identity, metadata, reference
 from opkit._core.api.children import is_kept, labeled_owner_of
+from opkit._core.api.owner_references import controller_of
 from opkit._core.api.resource import Resource, TrackedResource
 from opkit._core.bounded_dict import BoundedDict
 from opkit._core.safe_text import safe_repr
 from opkit._runtime.cache.predicates import PredicateChain
 from opkit._runtime.cache.store import EVENT_TYPES, Change, ChangeType, Store, WrittenBy
+from opkit._runtime.children.marks import recorded_owner
 from opkit._runtime.observers.observer import FilteredEvent
 from opkit._runtime.scheduling.scheduler import Scheduler
 from opkit._runtime.sources.label_index import Labeled, LabelQuery
@@ -87,6 +89,17 @@ def owners(resource: TrackedResource, *, cross_namespace: bool = False) -> Relat
     return relate
 
 
+def former_owners(resource: TrackedResource, operator: str) -> Relate:
+    """Return a function that returns the name of the object from which a child was released."""
+
+    def relate(raw: Raw) -> list[Key]:
+        is_released = is_kept(raw) and labeled_owner_of(raw) is None and controller_of(raw) is None
+        owner = recorded_owner(raw, operator, resource.current) if is_released else None
+        return [] if owner is None else [name_of(owner)]
+
+    return relate
+
+
 def name_of(raw: Raw) -> Name:
     """Return the namespace and name of an object."""
     meta = metadata(raw)
@@ -130,6 +143,7 @@ class Dependents:
         on_filtered: Callable[[FilteredEvent], None],
         owner: str | None = None,
         crosses_namespaces: bool = False,
+        also_triggers: Relate | None = None,
         is_local: Callable[[], bool] = lambda: False,
         kopf_state: KopfState | None = None,
     ) -> None:
@@ -142,6 +156,8 @@ class Dependents:
         self._scheduler = scheduler
         self._on_filtered = on_filtered
         self._relate = relate
+        self._also_triggers = also_triggers
+        """A function that returns further primary objects, whose `secondary()` does not show the object."""
         self._predicates = predicates
         self.has_filters = predicates.has_user_filters
         self._kopf_state = kopf_state
@@ -279,7 +295,10 @@ class Dependents:
         after = self.related(change.body, before)
         self._move(change.uid, before, () if change.type is ChangeType.DELETED else after)
         # An object that moves to another primary object also affects the old one.
-        return [(change, {*before, *after})]
+        concerned = {*before, *after}
+        if self._also_triggers is not None:
+            concerned.update(self._also_triggers(change.body), self._also_triggers(change.old or {}))
+        return [(change, concerned)]
 
     def _move(self, uid: str, before: tuple[Key, ...], after: tuple[Key, ...]) -> None:
         if before == after:

@@ -12,6 +12,7 @@ from tests.support.lagging_proxy import LaggingProxy
 
 from .collector import server_with_collector
 from .conftest import GROUP, Running, Things
+from .installation import Site
 
 THINGS = (GROUP, "v1", "things")
 
@@ -139,3 +140,43 @@ def test_a_finalizers_job_is_neither_collected_early_nor_left_behind(site, regis
         api.patch(f"{jobs}/a", {"metadata": {"annotations": {"done": "true"}}}).ok()
         eventually(lambda: not things.exists("a") and not api.get(jobs).ok()["items"], 60)
     assert len(started - interrupted) == 1
+
+
+@pytest.mark.rule("7.38", "7.39")
+def test_kept_children_survive_kubectl_prune_and_their_paused_owner(site, registry):
+    server, api = site
+    namespace = unique("test")
+    api.post("/api/v1/namespaces", {"metadata": {"name": namespace}}).ok(201)
+    things = Things(api, namespace)
+
+    @opkit.reconcile(*THINGS, owns=["configmaps"], when=lambda body: not body.spec.get("pause"), registry=registry)
+    async def reconcile(body, cluster):
+        configs = [config(name, "1") for name in ("retained", "annotated", "patched", "ordinary")]
+        for child in configs:
+            child["metadata"].update(labels=body.labels, annotations=body.annotations)
+        await cluster.sync([opkit.retain(opkit.create_only(configs[0])), *configs[1:]])
+
+    def kubectl(*words, body=None):
+        return Site(server).kubectl("-n", namespace, *words, text=yaml.safe_dump(body))
+
+    def children():
+        listed = api.get(f"/api/v1/namespaces/{namespace}/configmaps").ok()["items"]
+        return {child["metadata"]["name"]: child["metadata"] for child in listed}
+
+    meta = {"name": "a", "labels": {"team": namespace}}
+    thing = {"apiVersion": f"{GROUP}/v1", "kind": "Thing", "metadata": meta, "spec": {}}
+    kubectl("apply", "-f", "-", body=thing)
+    kubectl("apply", "-f", "-", body={**config("a", "dropped from Git"), "metadata": meta})
+    with Running(registry, server.kubeconfig, None, [namespace]):
+        eventually(lambda: len(children()) == 5)
+        before = children()
+        kubectl("apply", "--prune", "-l", f"team={namespace}", "-f", "-", body=thing)
+        del before["a"]
+        assert children() == before
+        things.patch("a", {"spec": {"pause": True}})
+        kubectl("annotate", "configmap", "annotated", "opkit/keep=true")
+        eventually(lambda: "ownerReferences" not in children()["annotated"])
+    release = '{"metadata": {"annotations": {"opkit/keep": "true"}, "ownerReferences": null}}'
+    kubectl("patch", "configmap", "patched", "--type", "merge", "-p", release)
+    kubectl("delete", "thing", "a", "--cascade=foreground")
+    assert set(children()) == {"retained", "annotated", "patched"}

@@ -1,12 +1,9 @@
 """Test handlers that pass their object's labels and annotations on to another object."""
 
-import json
-
 import pytest
 
 import opkit
 from opkit._core.api.marks import MARKS, PARTS
-from opkit._core.api.watch import LAST_APPLIED
 
 pytestmark = pytest.mark.rule("7.36")
 
@@ -166,14 +163,6 @@ def test_the_handled_object_is_replaced_with_its_marks(start):
 
 def sync_inherited(cluster, body):
     cluster.sync([manifest(**inherited(body))])
-
-
-def test_marks_are_left_out_of_the_owners_last_applied_configuration(start):
-    op = start(sync_inherited)
-    op.add("sites", "shop", annotations={LAST_APPLIED: json.dumps(manifest("Site", **every_mark("a")))})
-    op.settle()
-    applied = json.loads(op.get("buckets", "shop").annotations[LAST_APPLIED])
-    assert applied == manifest("Site", labels={"team": "a"}, annotations={"team": "a"})
 
 
 def test_a_users_keep_annotation_keeps_the_child_too(start):

@@ -2,6 +2,9 @@
 
 import copy
 import dataclasses
+from typing import Literal
+
+import pydantic
 
 import opkit
 from tests.unit.runtime.invariants.feature_handlers import manifest
@@ -38,6 +41,14 @@ CHILDREN = {
 }
 
 
+class Spec(pydantic.BaseModel):
+    state: Literal["good", "rejected", "failing", "paused"] = "good"
+
+
+def is_active(body):
+    return body.spec.get("state") != "paused"
+
+
 def child_manifest(name, spec, owner_namespace):
     child = CHILDREN[name]
     namespace = spec.get("namespaces", {}).get(child.namespace, child.namespace)
@@ -49,7 +60,7 @@ def child_manifest(name, spec, owner_namespace):
         body["data"] = dict(spec["fields"])
     if child.is_create_only:
         body = opkit.create_only(body)
-    return opkit.retain(body) if child.is_retained else body
+    return opkit.retain(body) if child.is_retained or name in spec.get("retained", ()) else body
 
 
 def registry_of(pod):
@@ -59,17 +70,21 @@ def registry_of(pod):
     oracle = pod.world.oracle
     search = {"find": oracle.find_bucket, "grace": 3}
 
-    @opkit.reconcile(*WIDGETS, owns=owns, cross_namespace=True, registry=registry)
-    async def reconcile(spec, namespace, cluster, patch, external):
+    @opkit.reconcile(*WIDGETS, owns=owns, cross_namespace=True, when=is_active, registry=registry)
+    async def reconcile(body, spec: Spec, namespace, cluster, patch, external):
         pod.world.reach("handler")
         await external.create_once("bucket", lambda token: oracle.create_bucket(namespace, token), **search)
-        children = [child_manifest(name, spec, namespace) for name in spec["children"]]
+        if spec.state == "failing":
+            raise opkit.PermanentError("recreate the widget")
+        children = [child_manifest(name, body.spec, namespace) for name in body.spec["children"]]
+        if spec.state == "rejected":
+            children[:0] = [manifest("ConfigMap", place, "Invalid Name") for place in ("home", "east")]
         try:
-            await cluster.sync(children, adopt=spec.get("adopt"))
+            await cluster.sync(children, adopt=body.spec.get("adopt"))
         except Exception as error:
             pod.world.oracle.log(f"sync for the widget in {namespace} raises {error!r}")
             raise
-        patch.status["revision"] = spec["revision"]
+        patch.status["revision"] = body.spec["revision"]
 
     @opkit.finalizer(*WIDGETS, registry=registry)
     async def delete_bucket(spec, namespace, external):

@@ -211,9 +211,10 @@ class RestoreOracle(ClientOracle):
             for stored in values(child, FIELDS):
                 found = dict(stored.items() - kept)
                 self.require(found == wanted, f"{name} has the fields {found} instead of {wanted}")
-        if is_kept(child):
+        is_retained_by_spec = name in owner["spec"].get("retained", ())
+        if is_kept(child) or is_retained_by_spec:
             self.require(not owners(child), f"{name} has an owner, although it is retained or released")
-        if RELEASED in annotations(child):
+        if RELEASED in annotations(child) or is_retained_by_spec:
             return
         has_reference = CHILDREN[name].namespace == "home" and not CHILDREN[name].is_retained
         found = owners(child) if has_reference else {owner_of(child)}

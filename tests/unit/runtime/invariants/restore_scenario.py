@@ -4,6 +4,7 @@ import opkit
 from opkit._apiserver.writes.options import Options
 from tests.unit.runtime.invariants.feature_handlers import manifest
 from tests.unit.runtime.invariants.feature_oracle import uid_of
+from tests.unit.runtime.invariants.oracle import is_going, owners
 from tests.unit.runtime.invariants.restore_clients import OPTIONAL_PARTS, Clients, exported
 from tests.unit.runtime.invariants.restore_handlers import CHILDREN, FIELDS
 from tests.unit.runtime.invariants.restore_oracle import (
@@ -13,6 +14,7 @@ from tests.unit.runtime.invariants.restore_oracle import (
     OTHER_WIDGET,
     OWNER,
     RELEASED,
+    annotations,
     is_kept,
     key_of,
 )
@@ -49,6 +51,7 @@ class RestoreScenario(Clients):
         for episode in [self.create_owner, self.add_foreign_fields, *episodes, *last, self.delete_owner]:
             self.oracle.log(f"--- {episode.__name__}")
             episode()
+            self.maybe(self.keep_children, 0.2)
             self.settle()
             if self.oracle.violations:
                 return
@@ -188,6 +191,7 @@ class RestoreScenario(Clients):
             self.has_late_status = True
 
     def delete_owner(self):
+        self.maybe(lambda: self.keep_children(recovers=False))
         self.maybe(self.world.stop_operator)
         self.delete(OWNER, self.pick(["Background", "Foreground"]))
 
@@ -195,6 +199,30 @@ class RestoreScenario(Clients):
 
     def listed(self):
         return list(self.objects[OWNER]["spec"]["children"]) if OWNER in self.objects else []
+
+    def keep_children(self, recovers=True):
+        """Annotate one child and retain another, whatever the operator is doing, and whether or not it can succeed."""
+        if is_going(self.objects.get(OWNER)):
+            return
+        state = self.pick(["good", "rejected", "rejected", "failing", "paused", "invalid"])
+        self.edit_spec(state=state)
+        self.world.advance(self.pick([0, 0.05, 2]))
+        existing = [name for name in self.listed() if name in self.objects]
+        names = self.random.sample(existing, min(len(existing), 2 if state in ("good", "rejected") else 1))
+        uids = {name: uid_of(self.objects[name]) for name in names}
+        for name in names[:1]:
+            self.patch(name, {"metadata": {"annotations": {"opkit/keep": "true"}}})
+        self.edit_spec(retained=[*self.objects[OWNER]["spec"].get("retained", ()), *names[1:]])
+        self.world.start_operator()
+        self.maybe(self.disturb)
+        self.world.advance(SETTLE_SECONDS)
+        for name, uid in uids.items():
+            child = self.objects.get(name)
+            is_safe = child and uid_of(child) == uid and not owners(child) and "opkit/keep" in annotations(child)
+            self.oracle.require(is_safe, f"{name} would not outlive its {state} owner")
+            self.patch(name, {"metadata": {"annotations": {RELEASED: "true"}}})
+        if recovers:
+            self.edit_spec(state="good")
 
     def disturb(self):
         """Make some requests of a running operator fail, delay a watch, or kill the operator after a write."""

@@ -19,7 +19,7 @@ def fail_on_violation(oracle, seed):
         pytest.fail("\n".join([f"seed {seed} violates {oracle.violations[0]}", *oracle.trace]), pytrace=False)
 
 
-@pytest.mark.rule("7.30", "7.32", "13.15", "13.27", "24.9", "24.10", "24.11")
+@pytest.mark.rule("7.30", "7.32", "7.39", "13.15", "13.27", "24.9", "24.10", "24.11")
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("defaults", DEFAULTS)
 @pytest.mark.full(keep=2)

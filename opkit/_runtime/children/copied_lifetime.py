@@ -1,0 +1,79 @@
+"""Remove the finalizers and owner references of a manifest that would block or cause its deletion (rule 7.38)."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from opkit._core.api.body import Raw, identity, metadata
+from opkit._core.api.owner_references import reference_to
+from opkit._core.api.protocol import is_optional_request
+from opkit._core.api.resource import Resource
+from opkit._runtime.children.copied_marks import CopiedMarks
+from opkit._runtime.children.executor import Executor
+from opkit._runtime.children.targets import selector_of_kind
+from opkit._runtime.writer.writer import ObjectGone
+from opkit.errors import ApiError
+
+_REQUIRED = ("apiVersion", "kind", "name", "uid")
+
+
+async def without_copies(executor: Executor, resource: Resource, copies: CopiedMarks) -> Raw:
+    """Return the manifest `copies.target` without all that it must not have from its sources. Raises `ApiError`."""
+    manifest: Raw = copies.removed_from(copies.target)
+    meta = manifest["metadata"]
+    namespace = meta.get("namespace")
+    if isinstance(meta.get("finalizers"), list):
+        stored = _cached(executor, resource, meta)
+        for source in copies.other_sources():
+            is_child = copies.is_child or reference_to(manifest, identity(source)) is not None
+            _remove(meta, "finalizers", executor.state.finalizers.copied(manifest, source, stored, is_child=is_child))
+    # The garbage collector leaves a cluster-scoped object with an invalid reference alone.
+    if namespace is not None and isinstance(meta.get("ownerReferences"), list):
+        for owner in meta["ownerReferences"]:
+            if await _is_invalid(executor, resource, copies, owner):
+                _remove(meta, "ownerReferences", [owner])
+                executor.state.reports.invalid_reference(manifest, owner)
+    return manifest
+
+
+def _cached(executor: Executor, resource: Resource, meta: Raw) -> Raw:
+    return next(iter(executor.writer.cached(resource, meta.get("name", ""), meta.get("namespace"))), {})
+
+
+def _remove(meta: Raw, field: str, items: Sequence[object]) -> None:
+    if items and (remaining := [item for item in meta.pop(field, ()) if item not in items]):
+        meta[field] = remaining
+
+
+async def _is_invalid(executor: Executor, resource: Resource, copies: CopiedMarks, owner: Raw) -> bool:
+    """Return whether an owner reference of a manifest certainly names no object in the manifest's namespace."""
+    if not (isinstance(owner, dict) and all(isinstance(owner.get(key), str) for key in _REQUIRED)):
+        return False  # the server reports that
+    meta = metadata(copies.target)
+    for source in copies.sources:
+        if owner["uid"] == identity(source) or reference_to(source, owner["uid"]) is not None:
+            is_elsewhere = metadata(source).get("namespace") not in (None, meta["namespace"])
+            return is_elsewhere and await _namespaced_kind(executor, owner) is not None
+    # Only `sync` promises that its object exists. A reference that the child has needs no further request.
+    if not copies.is_child or reference_to(_cached(executor, resource, meta), owner["uid"]) is not None:
+        return False
+    token = is_optional_request.set(True)
+    try:
+        if (kind := await _namespaced_kind(executor, owner)) is not None:
+            await executor.writer.get_live(kind, {"metadata": {**owner, "namespace": meta["namespace"]}})
+    except (ApiError, ValueError) as error:
+        return isinstance(error, ObjectGone)
+    finally:
+        is_optional_request.reset(token)
+    return False
+
+
+async def _namespaced_kind(executor: Executor, owner: Raw) -> Resource | None:
+    """Return the resource of an owner, unless it is cluster-scoped or not served. Raises `ApiError`."""
+    try:
+        resource = await executor.server.resolve(selector_of_kind(owner["apiVersion"], owner["kind"]))
+    except ApiError as error:
+        if error.status not in (400, 404):
+            raise
+        return None
+    return resource if resource.namespaced else None

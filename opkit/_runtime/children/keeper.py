@@ -1,0 +1,173 @@
+"""Release and repair children as their watch shows them, whatever the state of their owners is (rule 7.39)."""
+
+from __future__ import annotations
+
+import dataclasses
+import logging
+from collections.abc import Callable, Iterator
+
+from opkit._core.api.body import Raw, identity, metadata
+from opkit._core.api.protocol import is_optional_request
+from opkit._core.api.resource import TrackedResource
+from opkit._core.reconcile.triggers import Trigger
+from opkit._core.safe_text import escape_line
+from opkit._runtime.cache.freshness import UNKNOWN
+from opkit._runtime.cache.store import Change, ChangeType, Store
+from opkit._runtime.children.keeping import is_on_record, may_be_at_risk, needed_changes, owners_of
+from opkit._runtime.children.marks import Marks, read_marks
+from opkit._runtime.children.reports import describe
+from opkit._runtime.children.state import ChildrenState
+from opkit._runtime.resource.selection import ControllerSelector
+from opkit._runtime.writer.writer import Writer, version_of
+from opkit._workqueue.coordinator import ControllerQueue, Coordinator
+from opkit._workqueue.queue import InMemoryQueue
+from opkit._workqueue.requests import RESYNC_ONLY, Request
+from opkit.errors import ApiError, Conflict, Forbidden, NotFound
+
+logger = logging.getLogger("opkit.objects")
+
+# The space keeps a key distinct from UIDs, so a child's own reconcile does not delay it.
+_KEY_PREFIX = "keeping "
+
+# After this many patches of one child, the next waits for the end of the period, because another client undoes them.
+_MAX_PATCHES = 5
+_PERIOD = 60.0
+
+# Seconds until the first retry. The delay doubles up to the period.
+_FIRST_RETRY = 0.1
+
+
+@dataclasses.dataclass(eq=False, slots=True)
+class Keeper:
+    """Patch the children in one watch of a controller's `owns=`."""
+
+    resource: TrackedResource
+    store: Store
+    coordinator: Coordinator
+    """That of the children's kind, because hanging handlers may occupy all workers of the owners'."""
+    owner_resource: TrackedResource
+    selector: ControllerSelector
+    is_in_shards: Callable[[Raw], bool]
+    writer: Writer
+    state: ChildrenState
+    _queue: ControllerQueue | None = None
+    _without_owner: dict[str, str | None] = dataclasses.field(default_factory=dict)
+    """By a child's UID: the namespace of an owner that was not cached."""
+    _declined: dict[str, list[Raw]] = dataclasses.field(default_factory=dict)
+    """By UID: the changes that the cache has proposed, and that `managedFields` has ruled out."""
+    _patched: dict[str, list[float]] = dataclasses.field(default_factory=dict)
+    """By UID: the times of the last patches."""
+
+    def on_change(self, change: Change) -> None:
+        """Check a child that has changed, or forget one that is gone."""
+        if change.type is ChangeType.DELETED:
+            self._without_owner.pop(change.uid, None)
+            self._declined.pop(change.uid, None)
+            self._patched.pop(change.uid, None)
+        elif may_be_at_risk(change.body):
+            self._check(change.uid)
+
+    def on_owners_listed(self, namespace: str | None) -> None:
+        """Check the children that were listed before their owners."""
+        for uid in [uid for uid, awaited in self._without_owner.items() if namespace in (None, awaited)]:
+            del self._without_owner[uid]
+            self._check(uid)
+
+    def check_all(self) -> None:
+        """Check every cached child, because another replica may have left work undone."""
+        for uid in self.store:
+            self._check(uid)
+
+    def _check(self, uid: str) -> None:
+        if not self._proposed(uid):
+            return
+        if self._queue is None:  # most operators never need it, and each queue slows the coordinator down
+            self._queue = ControllerQueue("keeping of children", InMemoryQueue(), self._serve, urgent=True)
+            self.coordinator.join(self._queue)
+        self.coordinator.add(self._queue, Request(_KEY_PREFIX + uid, self.state.now(), frozenset({Trigger.SECONDARY})))
+
+    def _proposed(self, uid: str) -> list[Raw]:
+        """Return the changes that a cached child seems to need."""
+        if (child := self.store.get(uid)) is None or not may_be_at_risk(child):
+            return []
+        proposed = []
+        for named, cached in self._owners(child):
+            if cached is None:
+                self._without_owner[uid] = metadata(named)["namespace"]
+            if changes := self._decide(child, named, cached)[1]:
+                proposed.append(changes)
+        return [] if proposed == self._declined.get(uid) else proposed
+
+    def _owners(self, child: Raw) -> Iterator[tuple[Raw, Raw | None]]:
+        """Yield each owner as a child names it, and the cached object with that name. Skip other replicas' owners."""
+        for named in owners_of(child, self.state.author.operator, self.owner_resource.current):
+            cached = self.selector.store.find(metadata(named)["name"], metadata(named)["namespace"])
+            if cached is None or self.is_in_shards(cached):
+                yield named, cached
+
+    def _decide(self, child: Raw, named: Raw, stored: Raw | None) -> tuple[Marks, Raw]:
+        """Return a child's marks for one owner, and the changes that it needs."""
+        # A restored child has the UID of an earlier object with that name.
+        owner = {**named, "metadata": {**metadata(stored or {}), **metadata(named)}}
+        marks = read_marks(child, self.state.author.operator, owner, self.state.rules, self.selector.field_manager)
+        return marks, needed_changes(child, owner, marks, self.state)
+
+    async def _read_owner(self, named: Raw) -> Raw | None:
+        """Read an unselected owner, whose labels show whether Argo CD would prune its released child."""
+        try:
+            return await self.writer.get_live(self.owner_resource.current, named)
+        except (NotFound, Forbidden):
+            return None
+
+    async def _serve(self, request: Request) -> Request | None:
+        uid = request.key.removeprefix(_KEY_PREFIX)
+        if (child := self.store.get(uid)) is None or not (proposed := self._proposed(uid)):
+            return None
+        times = self._patched.get(uid, [])
+        if len(times) == _MAX_PATCHES and self.state.now() < times[0] + _PERIOD:
+            self.state.reports.keeps_reverting(child)
+            return Request(request.key, times[0] + _PERIOD, RESYNC_ONLY)
+        is_optional_request.set(True)  # in this task only; a role from recorded requests may lack the verbs
+        try:
+            live = await self.writer.get_live(self.resource.current, child)
+            is_patched = await self._patch(live)
+        except ApiError as error:
+            return self._retry(request, child, error)
+        if uid in self.store and is_patched:
+            self._patched[uid] = [*times, self.state.now()][-_MAX_PATCHES:]
+        elif uid in self.store and version_of(live) == version_of(child):
+            self._declined[uid] = proposed
+        return None
+
+    async def _patch(self, live: Raw) -> bool:
+        """Patch a child that was just read, and return whether it needed that. Raises `ApiError`."""
+        for owner, cached in self._owners(live):
+            marks, changes = self._decide(live, owner, cached or await self._read_owner(owner))
+            is_release = "ownerReferences" in changes
+            if not changes or not is_on_record(marks, self.state.author.operator):
+                if is_release and marks.provenance is None:
+                    self.state.reports.not_released(live, owner)
+                continue
+            await self.writer.patch(
+                self.resource.current,
+                metadata(live)["name"],
+                metadata(live).get("namespace"),
+                {"metadata": {"resourceVersion": version_of(live), **changes}},
+                written_by=(self.selector.filters.controller, identity(owner)),
+                manager=self.selector.field_manager,
+                seen=UNKNOWN,
+            )
+            message = "Released %s, which is kept without %s." if is_release else "Repaired what %s has copied from %s."
+            logger.info(message, describe(live), escape_line(describe(owner)))
+            return True
+        return False
+
+    def _retry(self, request: Request, child: Raw, error: ApiError) -> Request | None:
+        if isinstance(error, NotFound) and error.is_about_an_object:
+            return None
+        if not isinstance(error, Conflict) or request.attempt > _MAX_PATCHES:
+            logger.warning("Failed to protect %s from deletion; will retry: %s", describe(child), error)
+        delay = min(_FIRST_RETRY * 2 ** min(request.attempt - 1, 20), _PERIOD)
+        # A lasting denial must not keep the operator from being idle.
+        triggers = RESYNC_ONLY if delay == _PERIOD else frozenset({Trigger.RETRY})
+        return Request(request.key, self.state.now() + delay, triggers, attempt=request.attempt + 1)

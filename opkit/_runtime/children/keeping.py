@@ -1,0 +1,63 @@
+"""Decide what a stored child needs in order to survive, without its handler (rule 7.39). No I/O."""
+
+from __future__ import annotations
+
+from opkit._core.api.body import Raw, identity, is_deleting, metadata
+from opkit._core.api.marks import KEEP_ANNOTATION, OWNER_KIND_ANNOTATION, OWNER_LABEL, PROVENANCE_ANNOTATION
+from opkit._core.api.owner_references import qualified_kind, references_of
+from opkit._core.api.resource import Resource
+from opkit._core.api.tool_marks import LEFT_OUT
+from opkit._runtime.children.decisions import PruneAction
+from opkit._runtime.children.inherited import with_repairs
+from opkit._runtime.children.marks import Marks, Relation, named_owner, origin_of, recorded_owner
+from opkit._runtime.children.ownership import detaching_changes
+from opkit._runtime.children.state import ChildrenState
+from opkit._runtime.writer.field_managers import applied_by
+
+_SIGNS = (("annotations", KEEP_ANNOTATION), *LEFT_OUT)
+
+
+def may_be_at_risk(child: Raw) -> bool:
+    """Return `False` for an ordinary child. This runs for each event."""
+    meta = child["metadata"]
+    for part, key in _SIGNS:
+        if key in (meta.get(part) or ()):
+            return True
+    return "finalizers" in meta or "ownerReferences" not in meta
+
+
+def owners_of(child: Raw, operator: str, resource: Resource) -> list[Raw]:
+    """Return bodies that identify a child's owners of one kind. These need not exist."""
+    namespace = metadata(child).get("namespace")
+    owners = []
+    for found in references_of(child):
+        owner = named_owner(resource, found.get("name", ""), namespace, found.get("uid", ""))
+        if qualified_kind(found) == qualified_kind(owner):
+            owners.append(owner)
+    return owners or list(filter(None, [recorded_owner(child, operator, resource)]))
+
+
+def is_on_record(marks: Marks, operator: str) -> bool:
+    """Return whether an operator has written a child for its owner, which may take `managedFields` to show."""
+    is_attached = any(manager.startswith(f"{operator}/") for manager in marks.attached_by)
+    return marks.synced_for in (Relation.OWNER, Relation.PREDECESSOR) or (is_attached and marks.has_reference)
+
+
+def needed_changes(child: Raw, owner: Raw, marks: Marks, state: ChildrenState) -> Raw:
+    """Return the merge patch of a child's metadata, which is empty if it needs none."""
+    changes = {}
+    if marks.keep is not None and marks.has_reference and not is_deleting(child):
+        changes = _releasing_changes(child, owner, marks, state.author.operator)
+    elif marks.installation not in (None, state.author.installation):
+        return {}  # that installation may run a release that would undo a repair
+    return with_repairs(changes, child, owner, state.finalizers.stuck(child, owner))
+
+
+def _releasing_changes(child: Raw, owner: Raw, marks: Marks, operator: str) -> Raw:
+    changes = detaching_changes(child, owner, PruneAction.RELEASE, marks)
+    if marks.synced_for is Relation.NONE and all(applied_by(child, name) is None for name in marks.attached_by):
+        # A handler that uses `cluster.create` must still find the child in `secondary()`, or it would create another.
+        changes["labels"][OWNER_LABEL] = identity(owner)
+        changes["annotations"][PROVENANCE_ANNOTATION] = origin_of(child, operator, owner, identity(owner))
+        changes["annotations"][OWNER_KIND_ANNOTATION] = qualified_kind(owner)
+    return changes

@@ -1,0 +1,223 @@
+"""Test that a child inherits neither its owner's place in another tool, nor what decides on the owner's deletion."""
+
+import json
+
+import pytest
+
+import opkit
+from opkit._apiserver.writes.options import Options
+from tests.unit.runtime.children.test_shapes import APPS
+
+pytestmark = pytest.mark.rule("7.38")
+
+APP = ("apps", "a")
+CHILD = ("secrets", "child")
+LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
+APPLY_SET = "applyset.kubernetes.io/part-of"
+SYNC_OPTIONS = "argocd.argoproj.io/sync-options"
+COMPARE_OPTIONS = "argocd.argoproj.io/compare-options"
+FINALIZER = "example.com/cleanup"
+OPT_OUT = ("Prune=false,Delete=false", "IgnoreExtraneous")
+TRACKING = {
+    "label": {"labels": {"app.kubernetes.io/instance": "store"}},
+    "annotation": {"annotations": {"argocd.argoproj.io/tracking-id": "store:example.com/App:default/a"}},
+}
+
+WRITES = {
+    "sync": lambda cluster, owner, child: cluster.sync([child]),
+    "create_only": lambda cluster, owner, child: cluster.sync([opkit.create_only(child)]),
+    "owned apply": lambda cluster, owner, child: cluster.apply(child, owner),
+    "retain": lambda cluster, owner, child: cluster.sync([opkit.retain(child)]),
+    "retained create_only": lambda cluster, owner, child: cluster.sync([opkit.retain(opkit.create_only(child))]),
+    "apply": lambda cluster, owner, child: cluster.apply(child),
+    "create": lambda cluster, owner, child: (
+        cluster.list("secrets", child["metadata"].get("namespace")) or cluster.create(child)
+    ),
+}
+OWNING = ["sync", "create_only", "owned apply"]
+
+
+def secret(**meta):
+    return {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "child", **meta}, "data": {"key": "YQ=="}}
+
+
+def applied(size):
+    app = {"apiVersion": "example.com/v1", "kind": "App", "metadata": {"name": "a"}, "spec": {"size": size}}
+    return {"labels": {APPLY_SET: "set", "team": "a"}, "annotations": {LAST_APPLIED: json.dumps(app), "team": "a"}}
+
+
+def options_of(child):
+    return child.annotations.get(SYNC_OPTIONS), child.annotations.get(COMPARE_OPTIONS)
+
+
+def patch_as(op, manager, meta, namespace="default"):
+    op.store.patch(
+        op.store.endpoint_of(secret()), "child", namespace, {"metadata": meta}, "merge", Options(manager=manager)
+    )
+
+
+def assert_converged(op):
+    before = op.list("secrets")
+    op.restart()
+    op.settle()
+    assert op.list("secrets") == before
+    assert {call.outcome for call in op.calls()} == {"success"}
+
+
+@pytest.fixture
+def start(registry, event_injector):
+    """Return a function that starts an operator, which copies the metadata of an App to a Secret."""
+
+    def start(verb, meta, *, metadata_only=False, **own):
+        owns = [opkit.watch("secrets", metadata_only=metadata_only)]
+
+        @opkit.reconcile(APPS, owns=owns, label_selector="!off", cross_namespace="namespace" in own, registry=registry)
+        def reconcile(body, cluster):
+            copied = {key: value for key, value in body.metadata.items() if key in (*meta, "finalizers")}
+            if not body.spec.get("idle"):
+                WRITES[verb](cluster, body, secret(**copied, **own))
+
+        op = event_injector(registry)
+        for parent in meta.get("ownerReferences", ()):
+            parent["uid"] = op.get(op.add(f"{parent['kind'].lower()}s", parent["name"])).uid
+        op.add({"apiVersion": "example.com/v1", "kind": "App", "metadata": {"name": "a", **meta}})
+        op.settle()
+        return op
+
+    return start
+
+
+@pytest.mark.parametrize("verb", WRITES)
+def test_a_child_does_not_look_applied_by_kubectl(start, verb):
+    op = start(verb, applied(1))
+    child = op.get(CHILD)
+    assert child.labels["team"] == child.annotations["team"] == "a"
+    assert APPLY_SET not in child.labels and LAST_APPLIED not in child.annotations
+    assert len(op.writes()) == 1
+
+
+@pytest.mark.parametrize("verb", WRITES)
+@pytest.mark.parametrize("method", TRACKING)
+def test_a_tracked_child_without_an_owner_reference_opts_out(start, verb, method):
+    op = start(verb, TRACKING[method])
+    assert len(op.writes()) == 1
+    assert options_of(op.get(CHILD)) == ((None, None) if verb in OWNING else OPT_OUT)
+    for part, values in TRACKING[method].items():
+        assert values.items() <= op.get(CHILD).metadata[part].items()
+    assert_converged(op)
+
+
+def test_a_cross_namespace_child_opts_out_and_is_deleted_with_its_owner(start):
+    op = start("sync", TRACKING["label"], namespace="kube-public")
+    assert options_of(op.get(*CHILD, "kube-public")) == OPT_OUT
+    op.delete(APP)
+    op.settle()
+    assert not op.list("secrets")
+
+
+def test_a_label_that_the_owner_lacks_adds_no_options_until_the_owner_has_it(start):
+    op = start("retain", {}, **TRACKING["label"])
+    op.trigger(APP)
+    assert options_of(op.get(CHILD)) == (None, None)
+    op.modify(APP, {"metadata": TRACKING["label"]})
+    op.trigger(APP)
+    assert options_of(op.get(CHILD)) == OPT_OUT
+
+
+@pytest.mark.parametrize("verb", [*OWNING, "retain", "apply"])
+@pytest.mark.parametrize("source", ["manifest", "edit"])
+def test_a_users_options_stay(start, verb, source):
+    theirs = {SYNC_OPTIONS: "Replace=true, Delete=false"}
+    op = start(verb, TRACKING["label"], annotations=theirs if source == "manifest" else {})
+    op.modify(CHILD, {"metadata": {"annotations": {**theirs, "opkit/keep": "true"}}})
+    op.settle()
+    op.trigger(APP)
+    assert options_of(op.get(CHILD)) == ("Prune=false,Replace=true, Delete=false", "IgnoreExtraneous")
+    assert_converged(op)
+
+
+def test_the_child_of_an_unselected_owner_opts_out_in_the_write_that_releases_it(start):
+    op = start("sync", TRACKING["label"])
+    op.modify(APP, {"metadata": {"labels": {"off": "true"}}})
+    op.settle()
+    op.modify(CHILD, {"metadata": {"annotations": {"opkit/keep": "true"}}})
+    op.settle()
+    assert options_of(op.get(CHILD)) == OPT_OUT and len(op.writes()) == 2
+
+
+@pytest.mark.parametrize("situation", ["listed", "unlisted", "owners are listed last", "metadata_only"])
+def test_an_existing_create_only_child_is_repaired(start, situation):
+    meta = applied(2)
+    meta["labels"] |= TRACKING["label"]["labels"]
+    op = start("retained create_only", meta, metadata_only=situation == "metadata_only")
+    wanted = op.get(CHILD)
+    op.modify(APP, {"spec": {"idle": situation not in ("listed", "metadata_only")}})
+    op.settle()
+    outdated = applied(1)
+    outdated["annotations"] |= {SYNC_OPTIONS: None, COMPARE_OPTIONS: None}
+    if situation == "owners are listed last":
+        del outdated["annotations"][LAST_APPLIED]
+        op.fail("list", "apps").delay(3)
+    patch_as(op, "opkit/reconcile", outdated)
+    op.restart(kill=True)
+    op.advance(5)
+    child = op.get(CHILD)
+    assert (child.uid, child.labels, child.annotations) == (wanted.uid, wanted.labels, wanted.annotations)
+    assert_converged(op)
+
+
+def test_a_child_that_kubectl_has_applied_keeps_its_own_place(start):
+    op = start("create_only", applied(1))
+    own = {"labels": {APPLY_SET: "set"}, "annotations": {LAST_APPLIED: json.dumps(secret())}}
+    patch_as(op, "kubectl-client-side-apply", own)
+    assert_converged(op)
+
+
+@pytest.mark.parametrize("verb", ["sync", "create_only"])
+def test_a_child_gets_only_the_finalizers_of_others(start, registry, verb):
+    opkit.finalizer(APPS, name=FINALIZER, registry=registry)(lambda: None)
+    op = start(verb, {"finalizers": ["other.io/backup"]}, namespace="kube-public")
+    op.trigger(APP)
+    assert len(op.get(APP).metadata["finalizers"]) == 3
+    assert op.get(*CHILD, "kube-public").metadata["finalizers"] == ["other.io/backup"]
+
+
+@pytest.mark.parametrize("manager", ["opkit/reconcile", "another-installation"])
+@pytest.mark.parametrize("name", [FINALIZER, "opkit/children-of-opkit"])
+def test_a_stored_finalizer_is_removed_only_if_sync_has_written_it(start, registry, manager, name):
+    opkit.finalizer(APPS, name=FINALIZER, registry=registry)(lambda: None)
+    op = start("create_only", {}, namespace="kube-public")
+    patch_as(op, manager, {"finalizers": [name]}, "kube-public")
+    op.settle()
+    op.delete(APP)
+    op.settle()
+    assert bool(op.list("secrets")) == (manager != "opkit/reconcile")
+
+
+def test_a_child_keeps_its_own_finalizer_with_the_same_name(start, registry):
+    cleaned = []
+    opkit.reconcile("secrets", controller="reconcile", registry=registry)(lambda: None)
+    for resource in (APPS, "secrets"):
+        opkit.finalizer(resource, name=FINALIZER, registry=registry)(lambda name: cleaned.append(name))
+    op = start("create_only", {})
+    assert_converged(op)
+    op.delete(APP)
+    op.settle()
+    assert cleaned == ["a", "child"]
+
+
+@pytest.mark.parametrize("verb", ["sync", "retained create_only", "apply", "create"])
+@pytest.mark.parametrize("kind", ["ConfigMap", "Namespace"])
+def test_a_copy_in_another_namespace_inherits_only_a_cluster_scoped_owner(start, verb, kind, caplog):
+    references = [{"apiVersion": "v1", "kind": kind, "name": "parent"}]
+    op = start(verb, {"ownerReferences": references}, namespace="kube-public")
+    assert op.get(*CHILD, "kube-public").metadata.get("ownerReferences") == (
+        references if kind == "Namespace" else None
+    )
+    assert ("without its owner reference to ConfigMap parent" in caplog.text) == (kind == "ConfigMap")
+    assert_converged(op)
+
+
+def test_a_reference_to_a_missing_object_causes_no_loop(start):
+    op = start("retain", {}, ownerReferences=[{"apiVersion": "v1", "kind": "ConfigMap", "name": "far", "uid": "1"}])
+    assert op.exists(CHILD) and len(op.writes()) == 1
