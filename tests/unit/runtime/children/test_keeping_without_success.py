@@ -238,13 +238,14 @@ def test_a_released_child_triggers_an_owner_that_reports_health(registry, event_
 def test_a_replica_that_takes_over_releases_a_child(registry, replicas, mode):
     declare(registry)
     settings = opkit.Settings()
+    settings.name = "shop"
     settings.leader_election.mode = mode
     group = replicas(registry, n=2, settings=settings)
     group.add(*APP, spec={})
     group.advance(60)
     group.modify(APP, BREAKS["paused"])
     group.advance(1)
-    next(replica for replica in group.replicas if replica.calls()).kill()
+    next(replica for replica in group if replica.calls()).kill()
     group.modify(CHILD, KEEP)
     group.advance(120)
     assert outlives_owner(group)
@@ -253,6 +254,7 @@ def test_a_replica_that_takes_over_releases_a_child(registry, replicas, mode):
 def test_a_sharded_operator_watches_a_retained_child(registry, replicas):
     declare(registry, lambda cluster, owner, secondary: cluster.sync([opkit.retain(CLAIM)]))
     settings = opkit.Settings()
+    settings.name = "shop"
     settings.leader_election.mode = "sharded"
     group = replicas(registry, n=2, settings=settings)
     group.add(*APP, spec={})

@@ -3,7 +3,7 @@
 import opkit
 from opkit._apiserver.writes.options import Options
 from tests.unit.runtime.invariants.feature_handlers import manifest
-from tests.unit.runtime.invariants.feature_oracle import uid_of
+from tests.unit.runtime.invariants.feature_oracle import owner_of, uid_of
 from tests.unit.runtime.invariants.oracle import is_going, owners
 from tests.unit.runtime.invariants.restore_clients import OPTIONAL_PARTS, Clients, exported
 from tests.unit.runtime.invariants.restore_handlers import CHILDREN, FIELDS
@@ -218,8 +218,9 @@ class RestoreScenario(Clients):
         self.world.advance(SETTLE_SECONDS)
         for name, uid in uids.items():
             child = self.objects.get(name)
-            is_safe = child and uid_of(child) == uid and not owners(child) and "opkit/keep" in annotations(child)
-            self.oracle.require(is_safe, f"{name} would not outlive its {state} owner")
+            self.oracle.require(child and uid_of(child) == uid, f"{name} is deleted, although it is kept")
+            is_attached = child and (owners(child) or (owner_of(child) and "opkit/keep" not in annotations(child)))
+            self.oracle.require(not is_attached, f"{name} would not outlive its {state} owner")
             self.patch(name, {"metadata": {"annotations": {RELEASED: "true"}}})
         if recovers:
             self.edit_spec(state="good")
