@@ -268,7 +268,7 @@ def body_of(value: Mapping[str, Any] | Object | LibraryObject) -> Mapping[str, A
     return typing.cast("Mapping[str, Any]", value)
 
 
-def as_json(value: Any, *, nulls: bool = False) -> Any:
+def as_json(value: Any, nulls: bool = False) -> Any:
     """
     Copy a request payload, converting models, secrets, enums and subclasses of plain values to JSON.
 
@@ -278,11 +278,16 @@ def as_json(value: Any, *, nulls: bool = False) -> Any:
     # The checks for `Mapping` and for subclasses are slower than those of the exact type.
     if type(value) is dict or (type(value) is not list and isinstance(value, Mapping)):
         copied = {}
-        for key, one in value.items():
-            copied[key if type(key) is str else _key(key)] = one if type(one) in LEAVES else as_json(one, nulls=nulls)
+        for key, item in value.items():
+            if type(item) is not str and type(item) not in LEAVES:
+                item = as_json(item, nulls)
+            copied[key if type(key) is str else _key(key)] = item
         return copied
     if isinstance(value, (list, tuple)):
-        return [one if type(one) in LEAVES else as_json(one, nulls=nulls) for one in value]
+        items = []
+        for item in value:  # in Python 3.11, a comprehension would make each call of this function slower
+            items.append(item if type(item) in LEAVES else as_json(item, nulls))
+        return items
     if type(value) in LEAVES or type(value) is SecretText:
         return value
     if isinstance(value, (str, int, float)):

@@ -126,13 +126,15 @@ def _normalize_custom(schema: Raw, manifest: Raw, dropped: list[str]) -> Raw:
 
 def _ownable(resource: Resource, manifest: Raw, live: Raw, own: Raw) -> Raw:
     """Return a manifest without the fields that only identify the object, or that the server ignores."""
-    sent = dict(manifest)
-    meta = dict(sent.pop("metadata"))
+    sent = manifest.copy()
+    meta = sent.pop("metadata").copy()
     del sent["apiVersion"], sent["kind"], meta["name"]
     meta.pop("namespace", None)
-    if "status" in resource.subresources and field_sets.field("status") not in own:
-        sent.pop("status", None)
+    if "status" in sent and "status" in resource.subresources and field_sets.field("status") not in own:
+        del sent["status"]
     for key in ("uid", "creationTimestamp"):
         if key in meta and meta[key] in (None, live["metadata"].get(key)):
             del meta[key]
-    return {**sent, "metadata": meta} if meta else sent
+    if meta:
+        sent["metadata"] = meta
+    return sent

@@ -113,16 +113,20 @@ class OwnedFields:
         # The server looks for conflicts before it normalizes, so `0.5` takes a shared `500m` from its other owners.
         return not self._others
 
+    def _index_items(self) -> dict[Any, OwnedFields]:
+        self._keys, steps = _parse_items(tuple(self.tree))
+        return {key: self._below(step, self._rules.item()) for key, step in steps.items()}
+
     def _matches_items(self, sent: list[Any], live: list[Any], path: _Path, differences: list[Difference]) -> bool:
         """Compare a keyed list or a set. An apply also restores the order of its items, but ignores other items."""
         if self._items is None:
-            self._keys, steps = _parse_items(tuple(self.tree))
-            self._items = {key: self._below(step, self._rules.item()) for key, step in steps.items()}
+            self._items = self._index_items()
         keys = self._keys
         found: set[OwnedFields] = set()
         # The keys need no comparison of their own: each is either an owned field, or a default as in the last apply.
         for item in live:
-            if owned := self._items.get(tuple(map(item.get, keys)) if keys else item):
+            values = (item.get(keys[0]),) if len(keys) == 1 else tuple(map(item.get, keys)) if keys else item
+            if owned := self._items.get(values):
                 index = len(found)
                 if owned in found or index == len(sent):
                     return False

@@ -25,6 +25,8 @@ class Listed(NamedTuple):
 
 def as_list(children: Iterable[Any]) -> list[Any]:
     """Return the argument of `cluster.sync` as a list. Raises `TypeError` for a single body."""
+    if type(children) is list:
+        return children.copy()
     # A pydantic model is iterable too.
     if isinstance(children, (Mapping, str, bytes)) or not isinstance(children, Iterable) or is_library_object(children):
         raise TypeError(f"cluster.sync() takes a list of bodies, not a {type(children).__name__}")
@@ -33,6 +35,10 @@ def as_list(children: Iterable[Any]) -> list[Any]:
 
 def unpack(body: Any, manifests: list[Listed], is_create_only: bool = False, is_retained: bool = False) -> Any:
     """Append the manifests of one argument to a list. Return the argument with their indexes in their place."""
+    if type(body) is dict and "items" not in body and body.get("kind") != "List" and not is_create_only:
+        # A copy, because the handler may change its own during the call, or before a later write to the child.
+        manifests.append(Listed(as_json(body), False, is_retained, False))
+        return len(manifests) - 1
     if isinstance(body, CreateOnly):
         return unpack(body.body, manifests, True, is_retained)
     if isinstance(body, Retained):
@@ -46,10 +52,9 @@ def unpack(body: Any, manifests: list[Listed], is_create_only: bool = False, is_
         )
     if (found := list_of(body)) is not None:
         return {**found, "items": [unpack(item, manifests, is_create_only, is_retained) for item in found["items"]]}
-    is_checked = type(body) is not dict or is_create_only
-    # Always a copy, because the handler may change its own during the call, or before a later write to the child.
-    manifest = manifest_of(body, "sync", overwrites=not is_create_only) if is_checked else as_json(body)
-    manifests.append(Listed(manifest, is_create_only, is_retained, is_checked))
+    manifests.append(
+        Listed(manifest_of(body, "sync", overwrites=not is_create_only), is_create_only, is_retained, True)
+    )
     return len(manifests) - 1
 
 

@@ -29,6 +29,8 @@ class Retention:
     def add(self, listed: _Children, earlier: _Children, defaults: DefaultsInEffect) -> None:
         """Record a group. Raise `ValueError`, or warn with older defaults, if it contradicts `opkit.retain`."""
         losses = _find_losses(listed)
+        if not (losses or self._losses):
+            return
         for container in (*losses, *(key for key in listed if key in self._losses)):
             options = listed.get(container) or earlier.get(container)
             if options is not None and not options.is_retained:

@@ -19,8 +19,7 @@ from opkit._runtime.children.ownership import Ownership
 
 _NOTHING: Raw = {}
 _REWRITTEN = ("opkit/", *(key for _, key in LEFT_OUT))
-_COMMON_LABELS = [key for part, key in OWNERSHIP_MARKS if part == "labels" and key != OWNER_LABEL]
-_COMMON_ANNOTATIONS = [key for part, key in OWNERSHIP_MARKS if part == "annotations" and key != PROVENANCE_ANNOTATION]
+_COMMON_MARKS = [(part, key) for part, key in OWNERSHIP_MARKS if key not in (OWNER_LABEL, PROVENANCE_ANNOTATION)]
 
 
 class Shape(NamedTuple):
@@ -34,11 +33,11 @@ class Shape(NamedTuple):
     def marked(self, manifest: Raw, child: Raw) -> Raw:
         """Return a manifest as it would be sent, which is with the owner and the marks that its child has."""
         stored = child["metadata"]
-        meta = dict(manifest["metadata"])
+        meta = manifest["metadata"].copy()
         if "ownerReferences" in stored:
-            meta["ownerReferences"] = [dict(stored["ownerReferences"][0])]  # a copy, because observers get it
+            meta["ownerReferences"] = [stored["ownerReferences"][0].copy()]  # a copy, because observers get it
         for part, keys in self.marks:
-            values = meta[part] = dict(meta.get(part) or ())
+            values = meta[part] = meta.get(part, _NOTHING).copy()
             for key in keys:
                 values[key] = stored[part][key]
         return {**manifest, "metadata": meta}
@@ -69,14 +68,11 @@ def common_marks(child: Raw, ownership: Ownership) -> Hashable:
         return None
     if origin is not None and origin != origin_of(child, ownership.author.operator, ownership.owner, uid):
         return None
-    return (
-        references is None,
-        OWNER_LABEL in labels,
-        meta.get("namespace") == ownership.owner["metadata"].get("namespace"),
-        *map(labels.get, _COMMON_LABELS),
-        *map(annotations.get, _COMMON_ANNOTATIONS),
-        *annotations,
-    )
+    is_local = meta.get("namespace") == ownership.owner["metadata"].get("namespace")
+    common: list[Hashable] = [references is None, OWNER_LABEL in labels, is_local, *annotations]
+    for part, key in _COMMON_MARKS:
+        common.append((labels if part == "labels" else annotations).get(key))
+    return tuple(common)
 
 
 def split_fields(own: Raw) -> tuple[Raw, Raw]:

@@ -319,7 +319,7 @@ class ChildSync:
             await self._prepare_owner(outside)
         stored = []
         for child in children:
-            if failures.blocks(child.manifest):
+            if failures.errors and failures.blocks(child.manifest):
                 continue
             try:
                 stored.append(self._skip_if_unchanged(child) or await self._write(child))

@@ -322,10 +322,12 @@ class Secondaries:
     def count_children(self, primary: Raw) -> int | None:
         """Return a reconciled object's number of children in all watches, or `None` if the caches may lack some."""
         uid = identity(primary)
-        counts = [reader.count(uid) for reader in self._readers if reader.is_owned]
-        if None in counts or self._omissions or any(self._unserved.values()):
-            return None
-        return sum(filter(None, counts))
+        total = 0
+        for reader in self._readers:
+            if (count := reader.count(uid) if reader.is_owned else 0) is None:
+                return None
+            total += count
+        return None if self._omissions or any(self._unserved.values()) else total
 
     def referenced(self, primary: Raw, resource: Resource) -> set[tuple[str | None, str]] | None:
         """Return the names of a kind that a primary object refers to. If they are unknown, retry, and return `None`."""

@@ -196,8 +196,12 @@ class HandlerTools:
 
     def _other_managers(self, raw: Raw) -> list[str]:
         """Return the field managers of the kind's other controllers that reconcile an object."""
-        others = (selector for selector in self._kind.selectors() if selector is not self._selector)
-        return [selector.field_manager for selector in others if selector.may_reconcile(raw)]
+        return [
+            selector.field_manager
+            for selection in self._kind.selections
+            for selector in selection.selectors
+            if selector is not self._selector and selector.may_reconcile(raw)
+        ]
 
     def secondary(self, run: Run) -> Secondary:
         """Return a handler's `secondary` argument: a function that reads the handled object's secondary objects."""
