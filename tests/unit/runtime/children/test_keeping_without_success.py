@@ -256,6 +256,7 @@ def test_a_sharded_operator_watches_a_retained_child(registry, replicas):
     settings = opkit.Settings()
     settings.name = "shop"
     settings.leader_election.mode = "sharded"
+    settings.leader_election.cache_all_shards = False
     group = replicas(registry, n=2, settings=settings)
     group.add(*APP, spec={})
     group.advance(60)
