@@ -11,6 +11,7 @@ from opkit._core.api.marks import Part
 from opkit._core.api.owner_references import has_same_name, qualified_kind, references_of
 from opkit._core.api.watch import LAST_APPLIED
 
+APPLY_SET_LABEL = "applyset.kubernetes.io/part-of"
 ARGO_OPTIONS = "argocd.argoproj.io/sync-options"
 ARGO_OPT_OUT = {
     ARGO_OPTIONS: ("Prune=false", "Delete=false"),
@@ -43,6 +44,11 @@ def _is_tracking_id_of(text: str, owner: Raw, child: Raw) -> bool:
     return bool(found) and reference(owner) in (name, name.partition("/")[2])
 
 
+def _is_found_by_labels(child: Raw) -> bool:
+    """Return whether a Service or a handler may select a child by all of its owner's labels, for lack of a name."""
+    return qualified_kind(child) == "Pod" or bool(metadata(child).get("generateName"))
+
+
 @dataclasses.dataclass(frozen=True, slots=True)
 class ToolMark:
     """Describe a label or an annotation that gives an object its place in another tool."""
@@ -53,6 +59,8 @@ class ToolMark:
     """By annotation: the options for a child that keeps the key. Without any, the key is left out."""
     names_owner: Callable[[str, Raw, Raw], bool] = lambda value, owner, child: False
     """A function that recognizes a value that the owner had earlier."""
+    is_needed_by: Callable[[Raw], bool] = lambda child: False
+    """A function that returns whether a child keeps the key as if it were its own."""
 
     def value_in(self, raw: Raw) -> object:
         """Return an object's value for the key."""
@@ -61,12 +69,14 @@ class ToolMark:
 
     def is_inherited(self, value: object, owner: Raw, child: Raw) -> bool:
         """Return whether a child's value is its owner's."""
-        return isinstance(value, str) and (value == self.value_in(owner) or self.names_owner(value, owner, child))
+        if not isinstance(value, str) or self.is_needed_by(child):
+            return False
+        return value == self.value_in(owner) or self.names_owner(value, owner, child)
 
 
 TOOL_MARKS = (
     ToolMark("annotations", LAST_APPLIED, names_owner=_is_apply_of),
-    ToolMark("labels", "applyset.kubernetes.io/part-of"),
+    ToolMark("labels", APPLY_SET_LABEL, is_needed_by=_is_found_by_labels),
     # Selectors use these labels. Argo CD deletes no object that has an owner reference.
     ToolMark("labels", "app.kubernetes.io/instance", ARGO_OPT_OUT),
     ToolMark("labels", "argocd.argoproj.io/instance", ARGO_OPT_OUT),

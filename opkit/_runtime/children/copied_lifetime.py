@@ -2,19 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import functools
+from collections.abc import Collection, Sequence
 
-from opkit._core.api.body import Raw, identity, metadata
+from opkit._core.api.body import Raw, finalizers, identity, metadata
 from opkit._core.api.owner_references import reference_to
 from opkit._core.api.protocol import is_optional_request
 from opkit._core.api.resource import Resource
+from opkit._runtime.apply.stored import read_stored
 from opkit._runtime.children.copied_marks import CopiedMarks
 from opkit._runtime.children.executor import Executor
 from opkit._runtime.children.targets import selector_of_kind
+from opkit._runtime.writer.field_managers import finalizer_path, is_only_applied_by
 from opkit._runtime.writer.writer import ObjectGone
-from opkit.errors import ApiError
+from opkit.errors import ApiError, Conflict
 
 _REQUIRED = ("apiVersion", "kind", "name", "uid")
+_TRIES = 4
 
 
 async def without_copies(executor: Executor, resource: Resource, copies: CopiedMarks) -> Raw:
@@ -34,6 +38,37 @@ async def without_copies(executor: Executor, resource: Resource, copies: CopiedM
                 _remove(meta, "ownerReferences", [owner])
                 executor.state.reports.invalid_reference(manifest, owner)
     return manifest
+
+
+async def remove_applied_finalizers(
+    executor: Executor, resource: Resource, manifest: Raw, listed: Collection[str], manager: str
+) -> None:
+    """
+    Remove the finalizers that a handler has `listed`, that are now left out, and that an earlier release has applied.
+
+    The apply would remove the whole list, including those that admission has added, such as a claim's protection.
+    """
+    if finalizers(manifest):
+        return
+    cached = _cached(executor, resource, manifest["metadata"])
+    if cached and not any(name in listed for name in finalizers(cached)):
+        return
+    read = functools.partial(read_stored, executor.server, resource, manifest, executor.writer.check_leading)
+    for tries_left in reversed(range(_TRIES)):
+        live = await executor.writer.cancellable(read) or {}
+        applied = [
+            name
+            for name in finalizers(live)
+            if name in listed and is_only_applied_by(live, finalizer_path(name), manager)
+        ]
+        remaining = [name for name in finalizers(live) if name not in applied]
+        try:
+            if applied and remaining:
+                await executor.patch_metadata(resource, live, {"finalizers": remaining})
+            return
+        except Conflict:
+            if not tries_left:
+                raise
 
 
 def _cached(executor: Executor, resource: Resource, meta: Raw) -> Raw:

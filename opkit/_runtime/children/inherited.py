@@ -9,7 +9,7 @@ from opkit._core.api.children import annotation_of
 from opkit._core.api.owner_references import references_of
 from opkit._core.api.tool_marks import LEFT_OUT, TOOL_MARKS
 from opkit._kubemodel.field_sets import FieldPath, path_of
-from opkit._runtime.writer.field_managers import managers_of_label
+from opkit._runtime.writer.field_managers import entries_of, managers_of_label
 
 # The default field managers of `kubectl apply`, which labels the real members of an ApplySet.
 _KUBECTL = frozenset({"kubectl", "kubectl-client-side-apply"})
@@ -50,7 +50,9 @@ def with_repairs(changes: Raw, child: Raw, owner: Raw, stuck_finalizers: Collect
         if mark.is_inherited(mark.value_in(child), owner, child) and not _KUBECTL & managers_of_label(child, mark.key):
             values[place] = None
     if not changes.get("ownerReferences", references_of(child)):
-        for key, options in needed_opt_out(child, owner).items():
+        is_detached_now = "ownerReferences" in changes
+        needed = needed_opt_out(child, owner) or (_possible_opt_out(child, owner) if is_detached_now else {})
+        for key, options in needed.items():
             if (text := _with_options(annotation_of(child, key), options)) != annotation_of(child, key):
                 values["annotations", key] = text
     repaired = dict(changes)
@@ -59,6 +61,14 @@ def with_repairs(changes: Raw, child: Raw, owner: Raw, stuck_finalizers: Collect
     if stuck_finalizers:
         repaired["finalizers"] = [name for name in finalizers(child) if name not in stuck_finalizers] or None
     return repaired
+
+
+def _possible_opt_out(child: Raw, owner: Raw) -> Mapping[str, tuple[str, ...]]:
+    """Return the options for a child that is never applied, and so may have a value that its owner had earlier."""
+    if any(entry.get("operation") == "Apply" for entry in entries_of(child)):
+        return {}
+    shared = (mark for mark in TOOL_MARKS if mark.value_in(child) and mark.value_in(owner))
+    return next((mark.opt_out for mark in shared if mark.opt_out), {})
 
 
 def _options_in(text: object) -> list[str]:

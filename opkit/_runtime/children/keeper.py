@@ -7,13 +7,14 @@ import logging
 from collections.abc import Callable, Iterator
 
 from opkit._core.api.body import Raw, identity, metadata
-from opkit._core.api.protocol import is_optional_request
+from opkit._core.api.marks import PARTS
+from opkit._core.api.protocol import ClusterApi, is_optional_request
 from opkit._core.api.resource import TrackedResource
 from opkit._core.reconcile.triggers import Trigger
 from opkit._core.safe_text import escape_line
 from opkit._runtime.cache.freshness import UNKNOWN
 from opkit._runtime.cache.store import Change, ChangeType, Store
-from opkit._runtime.children.keeping import is_on_record, may_be_at_risk, needed_changes, owners_of
+from opkit._runtime.children.keeping import is_on_record, may_be_at_risk, needed_changes, owners_of, presumed_owner
 from opkit._runtime.children.marks import Marks, read_marks
 from opkit._runtime.children.reports import describe
 from opkit._runtime.children.state import ChildrenState
@@ -48,6 +49,7 @@ class Keeper:
     owner_resource: TrackedResource
     selector: ControllerSelector
     is_in_shards: Callable[[Raw], bool]
+    server: ClusterApi
     writer: Writer
     state: ChildrenState
     _queue: ControllerQueue | None = None
@@ -108,15 +110,18 @@ class Keeper:
     def _decide(self, child: Raw, named: Raw, stored: Raw | None) -> tuple[Marks, Raw]:
         """Return a child's marks for one owner, and the changes that it needs."""
         # A restored child has the UID of an earlier object with that name.
-        owner = {**named, "metadata": {**metadata(stored or {}), **metadata(named)}}
+        owner = {**named, "metadata": {**metadata(stored or presumed_owner(child)), **metadata(named)}}
         marks = read_marks(child, self.state.author.operator, owner, self.state.rules, self.selector.field_manager)
         return marks, needed_changes(child, owner, marks, self.state)
 
     async def _read_owner(self, named: Raw) -> Raw | None:
         """Read an unselected owner, whose labels show whether Argo CD would prune its released child."""
+        meta = metadata(named)
         try:
-            return await self.writer.get_live(self.owner_resource.current, named)
-        except (NotFound, Forbidden):
+            return await self.writer.cancellable(
+                lambda: self.server.get(self.owner_resource.current, meta["name"], meta["namespace"])
+            )
+        except (NotFound, Forbidden, ValueError):  # the name comes from the child, and may be invalid
             return None
 
     async def _serve(self, request: Request) -> Request | None:
@@ -157,8 +162,11 @@ class Keeper:
                 manager=self.selector.field_manager,
                 seen=UNKNOWN,
             )
-            message = "Released %s, which is kept without %s." if is_release else "Repaired what %s has copied from %s."
-            logger.info(message, describe(live), escape_line(describe(owner)))
+            if is_release:
+                logger.info("Released %s, which is kept without %s.", describe(live), escape_line(describe(owner)))
+            else:
+                keys = [key for part, values in changes.items() for key in (values if part in PARTS else [part])]
+                logger.info("Repaired %s, which has metadata from its owner: %s.", describe(live), ", ".join(keys))
             return True
         return False
 

@@ -6,7 +6,7 @@ from opkit._core.api.body import Raw, identity, is_deleting, metadata
 from opkit._core.api.marks import KEEP_ANNOTATION, OWNER_KIND_ANNOTATION, OWNER_LABEL, PROVENANCE_ANNOTATION
 from opkit._core.api.owner_references import qualified_kind, references_of
 from opkit._core.api.resource import Resource
-from opkit._core.api.tool_marks import LEFT_OUT
+from opkit._core.api.tool_marks import APPLY_SET_LABEL, LEFT_OUT
 from opkit._runtime.children.decisions import PruneAction
 from opkit._runtime.children.inherited import with_repairs
 from opkit._runtime.children.marks import Marks, Relation, named_owner, origin_of, recorded_owner
@@ -35,6 +35,11 @@ def owners_of(child: Raw, operator: str, resource: Resource) -> list[Raw]:
         if qualified_kind(found) == qualified_kind(owner):
             owners.append(owner)
     return owners or list(filter(None, [recorded_owner(child, operator, resource)]))
+
+
+def presumed_owner(child: Raw) -> Raw:
+    """Return the metadata of an owner that is gone, as far as a child shows it. No handler invents an ApplySet."""
+    return {"metadata": {"labels": {APPLY_SET_LABEL: (metadata(child).get("labels") or {}).get(APPLY_SET_LABEL)}}}
 
 
 def is_on_record(marks: Marks, operator: str) -> bool:

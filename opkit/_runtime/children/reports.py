@@ -115,7 +115,7 @@ class Reports:
         self.post_event: Callable[[Raw, str], None] = lambda owner, message: None
         """A function that posts the Event for an adoption."""
         self._warned: BoundedDict[str, set[int]] = BoundedDict(_MAX_WARNED)
-        """The hashes of the warnings, by UID or, for an owner reference, by kind."""
+        """The hashes of the warnings, by the UID or the kind that they are about."""
 
     @contextlib.contextmanager
     def adoption(self, child: Raw, ownership: Ownership, *, is_adoption: bool) -> Iterator[None]:
@@ -176,6 +176,16 @@ class Reports:
                 "delete the object or the reference. Remove it from metadata.ownerReferences.",
                 escape_line(describe(manifest)),
                 escape_line(f"{owner['kind']} {owner['name']}"),
+            )
+
+    def selects_left_out_label(self, kind: str, label: str) -> None:
+        """Warn about a list that would miss the handler's own children, once for each kind."""
+        if self._is_new(kind, label):
+            logger.warning(
+                "cluster.list() selects by the label %s, which a %s does not inherit from its owner, because kubectl "
+                "would prune it. To find your children, remove that label from the selector.",
+                label,
+                kind,
             )
 
     def not_released(self, live: Raw, owner: Raw) -> None:

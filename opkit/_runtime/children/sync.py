@@ -19,7 +19,7 @@ from opkit._core.api.marks import GROUP_LABEL, KEEP_ANNOTATION, PARTS
 from opkit._core.api.resource import Resource
 from opkit._runtime.apply.no_op_applies import Comparison
 from opkit._runtime.children.collector_wait import FinalizerPostponed
-from opkit._runtime.children.copied_lifetime import without_copies
+from opkit._runtime.children.copied_lifetime import remove_applied_finalizers, without_copies
 from opkit._runtime.children.copied_marks import CopiedMarks
 from opkit._runtime.children.cross_namespace import CrossNamespaceChildren
 from opkit._runtime.children.decisions import ChildOptions, WriteAction, decide_write, is_deleted_with_owner
@@ -357,6 +357,10 @@ class ChildSync:
                 child.resource = await self._executor.targets.resolve_kind(child.manifest)
             if child.ownership.options.is_create_only:
                 return await self._create_once(child)
+            if listed := child.listed_finalizers:
+                await remove_applied_finalizers(
+                    self._executor, child.resource, child.manifest, listed, self._parent.manager
+                )
             return await self._executor.apply(
                 child.resource, child.manifest, child.ownership, force=True, compared=child.comparison
             )

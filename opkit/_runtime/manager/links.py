@@ -106,6 +106,7 @@ class Linker:
             owner_resource=link.primary.served_as,
             selector=link.controller.selector,
             is_in_shards=link.primary.selection.is_ours,
+            server=self._runtime.cluster,
             writer=self._runtime.writer,
             state=self._runtime.children,
         )

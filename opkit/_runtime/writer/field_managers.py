@@ -38,10 +38,11 @@ def finalizer_manager(operator: str, controller: str, labels: str | None, fields
 
 def managers_of_finalizer(raw: Raw, name: str) -> set[str]:
     """Return the field managers that own a finalizer on an object."""
-    return managers_of(raw, _finalizer_path(name))
+    return managers_of(raw, finalizer_path(name))
 
 
-def _finalizer_path(name: str) -> FieldPath:
+def finalizer_path(name: str) -> FieldPath:
+    """Return the path of the finalizer with this name."""
     return (*path_of("metadata", "finalizers"), field_sets.item_step(name))
 
 
@@ -52,7 +53,7 @@ def is_selector_manager(manager: str) -> bool:
 
 def with_finalizers_moved(live: Raw, names: Collection[str], manager: str) -> list[Raw]:
     """Return an object's `managedFields`, in which `manager` owns these finalizers instead of other installations."""
-    moved = field_sets.only({}, map(_finalizer_path, names))
+    moved = field_sets.only({}, map(finalizer_path, names))
     own: Raw = {"manager": manager, "operation": "Update", "apiVersion": live["apiVersion"]}
     others = []
     for entry in entries_of(live):

@@ -180,3 +180,30 @@ def test_kept_children_survive_kubectl_prune_and_their_paused_owner(site, regist
     kubectl("patch", "configmap", "patched", "--type", "merge", "-p", release)
     kubectl("delete", "thing", "a", "--cascade=foreground")
     assert set(children()) == {"retained", "annotated", "patched"}
+
+
+@pytest.mark.rule("7.38")
+@pytest.mark.parametrize("verb", ["sync", "apply"])
+def test_a_claim_keeps_its_protection_when_it_loses_its_owners_finalizer(site, registry, verb):
+    server, api = site
+    things = Things(api, unique("test"))
+    api.post("/api/v1/namespaces", {"metadata": {"name": things.namespace}}).ok(201)
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    meta = {"name": "data", "finalizers": ["example.com/cleanup"]}
+    claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": meta, "spec": spec}
+
+    @opkit.reconcile(*THINGS, owns=["persistentvolumeclaims"], registry=registry)
+    async def reconcile(body, cluster):
+        await (cluster.sync([claim]) if verb == "sync" else cluster.apply(claim, body))
+
+    def finalizers_after_a_run():
+        with Running(registry, server.kubeconfig, None, [things.namespace]) as running:
+            eventually(lambda: running.watcher.ended("reconcile"))
+        return api.get(f"/api/v1/namespaces/{things.namespace}/persistentvolumeclaims/data").ok()["metadata"][
+            "finalizers"
+        ]
+
+    things.create("a")
+    assert finalizers_after_a_run() == ["example.com/cleanup", "kubernetes.io/pvc-protection"]
+    opkit.finalizer(*THINGS, name="example.com/cleanup", registry=registry)(lambda: None)
+    assert finalizers_after_a_run() == ["kubernetes.io/pvc-protection"]

@@ -221,3 +221,37 @@ def test_a_copy_in_another_namespace_inherits_only_a_cluster_scoped_owner(start,
 def test_a_reference_to_a_missing_object_causes_no_loop(start):
     op = start("retain", {}, ownerReferences=[{"apiVersion": "v1", "kind": "ConfigMap", "name": "far", "uid": "1"}])
     assert op.exists(CHILD) and len(op.writes()) == 1
+
+
+def test_a_child_leaves_the_apply_set_of_a_deleted_owner(start):
+    op = start("retain", {})
+    op.delete(APP)
+    op.settle()
+    patch_as(op, "opkit/reconcile", applied(1))
+    op.settle()
+    assert APPLY_SET not in op.get(CHILD).labels and LAST_APPLIED not in op.get(CHILD).annotations
+
+
+def test_a_released_child_opts_out_of_its_owners_earlier_application(start):
+    op = start("create_only", TRACKING["label"])
+    op.modify(APP, {"metadata": {"labels": {"app.kubernetes.io/instance": "moved"}}})
+    op.settle()
+    op.modify(CHILD, {"metadata": {"annotations": {"opkit/keep": "true"}}})
+    op.settle()
+    assert options_of(op.get(CHILD)) == OPT_OUT
+
+
+def test_the_owners_labels_still_select_pods_and_generated_names(registry, event_injector, caplog):
+    @opkit.reconcile(APPS, owns=["pods", "secrets"], registry=registry)
+    async def reconcile(body, cluster):
+        pod = {"apiVersion": "v1", "kind": "Pod", "spec": {"containers": [{"name": "web", "image": "web:1"}]}}
+        await cluster.sync([opkit.create_only({**pod, "metadata": {"name": "web", "labels": body.labels}})])
+        if not await cluster.list("secrets", "default", label_selector=body.labels):
+            await cluster.create(secret(name=None, generateName="token-", labels=body.labels), body)
+
+    op = event_injector(registry)
+    op.add(*APP, **applied(1))
+    op.settle()
+    assert_converged(op)
+    assert APPLY_SET in op.get("pods", "web").labels
+    assert "remove that label from the selector" in caplog.text
