@@ -45,7 +45,7 @@ def _is_tracking_id_of(text: str, owner: Raw, child: Raw) -> bool:
 
 
 def _is_found_by_labels(child: Raw) -> bool:
-    """Return whether a Service or a handler may select a child by all of its owner's labels, for lack of a name."""
+    """Return whether a child is usually selected by its labels: a Pod by a Service, an unnamed one by its handler."""
     return qualified_kind(child) == "Pod" or bool(metadata(child).get("generateName"))
 
 
