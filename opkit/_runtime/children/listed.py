@@ -58,18 +58,21 @@ def unpack(body: Any, manifests: list[Listed], is_create_only: bool = False, is_
     return len(manifests) - 1
 
 
-def retained_names(bodies: Iterable[Any]) -> list[Listed]:
-    """Return the retained children as create-only manifests without content. Skip the arguments that are invalid."""
-    manifests: list[Listed] = []
+def retained_names(bodies: Iterable[Any], is_retained: bool = False) -> list[Listed]:
+    """Return the retained children as create-only manifests without content. Skip each invalid one."""
+    retained = []
     for body in bodies:
         with contextlib.suppress(TypeError, ValueError):
-            unpack(body, manifests, is_create_only=True)
-    retained = []
-    for manifest, _, is_retained, _ in manifests:
-        if is_retained or is_kept(manifest):
-            meta = {key: value for key, value in manifest["metadata"].items() if key in ("name", "namespace")}
-            named = {"apiVersion": manifest["apiVersion"], "kind": manifest["kind"], "metadata": meta}
-            retained.append(Listed(named, is_create_only=True, is_retained=True, is_checked=True))
+            if isinstance(body, (CreateOnly, Retained)):
+                retained += retained_names([body.body], is_retained or isinstance(body, Retained))
+            elif isinstance(body, (list, tuple)):
+                retained += retained_names(body, is_retained)
+            elif (found := list_of(body)) is not None:
+                retained += retained_names(found["items"], is_retained)
+            elif is_kept(manifest := manifest_of(body, "sync", overwrites=False)) or is_retained:
+                meta = {key: value for key, value in manifest["metadata"].items() if key in ("name", "namespace")}
+                named = {"apiVersion": manifest["apiVersion"], "kind": manifest["kind"], "metadata": meta}
+                retained.append(Listed(named, is_create_only=True, is_retained=True, is_checked=True))
     return retained
 
 

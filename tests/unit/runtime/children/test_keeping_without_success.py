@@ -209,6 +209,30 @@ def test_a_failing_sync_detaches_a_retained_child(registry, event_injector, obst
     assert len(op.list(CHILD[0])) == 1
 
 
+NAMELESS = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {}}
+LAYOUTS = {
+    "retained List": opkit.retain({"kind": "List", "items": [NAMELESS, CLAIM]}),
+    "List": {"kind": "List", "items": [NAMELESS, opkit.retain(CLAIM)]},
+    "nested list": [opkit.retain(CLAIM)],
+}
+
+
+@pytest.mark.rule("13.16")
+@pytest.mark.parametrize("layout", LAYOUTS)
+def test_a_retained_child_is_detached_from_within_an_invalid_argument(registry, event_injector, layout):
+    @opkit.reconcile(APPS, owns=["configmaps", CHILD[0]], registry=registry)
+    async def reconcile(spec, cluster):
+        await cluster.sync([LAYOUTS[layout] if spec else CLAIM])
+
+    op = event_injector(registry)
+    op.add(*APP, spec={})
+    op.settle()
+    op.modify(APP, {"spec": {"retain": True}})
+    op.drain()
+    assert op.calls()[1].error
+    assert outlives_owner(op)
+
+
 @pytest.mark.parametrize("health", [True, False])
 @pytest.mark.parametrize("namespace", ["default", "kube-public"])
 def test_a_released_child_triggers_an_owner_that_reports_health(registry, event_injector, health, namespace):
