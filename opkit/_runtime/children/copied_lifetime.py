@@ -3,38 +3,46 @@
 from __future__ import annotations
 
 import functools
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 
 from opkit._core.api.body import Raw, finalizers, identity, metadata
 from opkit._core.api.owner_references import reference_to
 from opkit._core.api.protocol import is_optional_request
 from opkit._core.api.resource import Resource
+from opkit._core.api.tool_marks import APPLY_SET_LABEL, LEFT_OUT
 from opkit._runtime.apply.stored import read_stored
 from opkit._runtime.children.copied_marks import CopiedMarks
 from opkit._runtime.children.executor import Executor
+from opkit._runtime.children.parent import Parent
 from opkit._runtime.children.targets import selector_of_kind
 from opkit._runtime.writer.field_managers import finalizer_path, is_only_applied_by
 from opkit._runtime.writer.writer import ObjectGone
-from opkit.errors import ApiError, Conflict
+from opkit.errors import ApiError, Conflict, Forbidden
 
 _REQUIRED = ("apiVersion", "kind", "name", "uid")
+_APPLY_SET = LEFT_OUT["labels", APPLY_SET_LABEL]
 _TRIES = 4
 
 
-async def without_copies(executor: Executor, resource: Resource, copies: CopiedMarks) -> Raw:
+async def without_copies(
+    executor: Executor, resource: Resource, copies: CopiedMarks, parent: Callable[[], Parent] | None = None
+) -> Raw:
     """Return the manifest `copies.target` without all that it must not have from its sources. Raises `ApiError`."""
     manifest: Raw = copies.removed_from(copies.target)
     meta = manifest["metadata"]
     namespace = meta.get("namespace")
+    apply_set = _APPLY_SET.value_in(manifest)
+    if apply_set is not None and apply_set in map(_APPLY_SET.value_in, copies.other_sources()):
+        executor.state.reports.keeps_apply_set(manifest)
     if isinstance(meta.get("finalizers"), list):
         stored = _cached(executor, resource, meta)
         for source in copies.other_sources():
-            is_child = copies.is_child or reference_to(manifest, identity(source)) is not None
+            is_child = copies.is_child_of(source)
             _remove(meta, "finalizers", executor.state.finalizers.copied(manifest, source, stored, is_child=is_child))
     # The garbage collector leaves a cluster-scoped object with an invalid reference alone.
     if namespace is not None and isinstance(meta.get("ownerReferences"), list):
         for owner in meta["ownerReferences"]:
-            if await _is_invalid(executor, resource, copies, owner):
+            if await _is_invalid(executor, resource, copies, owner, parent):
                 _remove(meta, "ownerReferences", [owner])
                 executor.state.reports.invalid_reference(manifest, owner)
     return manifest
@@ -80,22 +88,44 @@ def _remove(meta: Raw, field: str, items: Sequence[object]) -> None:
         meta[field] = remaining
 
 
-async def _is_invalid(executor: Executor, resource: Resource, copies: CopiedMarks, owner: Raw) -> bool:
+async def _is_invalid(
+    executor: Executor, resource: Resource, copies: CopiedMarks, owner: Raw, parent: Callable[[], Parent] | None
+) -> bool:
     """Return whether an owner reference of a manifest certainly names no object in the manifest's namespace."""
     if not (isinstance(owner, dict) and all(isinstance(owner.get(key), str) for key in _REQUIRED)):
         return False  # the server reports that
     meta = metadata(copies.target)
-    for source in copies.sources:
-        if owner["uid"] == identity(source) or reference_to(source, owner["uid"]) is not None:
-            is_elsewhere = metadata(source).get("namespace") not in (None, meta["namespace"])
-            return is_elsewhere and await _namespaced_kind(executor, owner) is not None
-    # Only `sync` promises that its object exists. A reference that the child has needs no further request.
-    if not copies.is_child or reference_to(_cached(executor, resource, meta), owner["uid"]) is not None:
-        return False
+    witness = _find_witness(copies.sources, owner)
+    if witness is None:
+        # Only a watched child is written again after the garbage collector has deleted it or its reference.
+        is_child = any(copies.is_child_of(source) for source in copies.sources)
+        if parent is None or not is_child or not executor.writer.watches(resource):
+            return False
+        if reference_to(_cached(executor, resource, meta), owner["uid"]) is not None:
+            return False
+        names = parent().referenced(resource) or ()
+        referenced = [raw for namespace, name in names for raw in executor.writer.cached(resource, name, namespace)]
+        witness = _find_witness(referenced, owner)
+    if witness is None:
+        return await _is_missing(executor, copies.target, owner)
+    is_elsewhere = metadata(witness).get("namespace") not in (None, meta["namespace"])
+    return is_elsewhere and await _namespaced_kind(executor, owner) is not None
+
+
+def _find_witness(objects: Sequence[Raw], owner: Raw) -> Raw | None:
+    """Return an object that shows a namespaced owner's namespace, because it is that owner or one of its dependents."""
+    uid = owner["uid"]
+    return next((raw for raw in objects if identity(raw) == uid or reference_to(raw, uid) is not None), None)
+
+
+async def _is_missing(executor: Executor, manifest: Raw, owner: Raw) -> bool:
+    """Return whether the API server confirms that a manifest's namespace lacks an owner."""
     token = is_optional_request.set(True)
     try:
         if (kind := await _namespaced_kind(executor, owner)) is not None:
-            await executor.writer.get_live(kind, {"metadata": {**owner, "namespace": meta["namespace"]}})
+            await executor.writer.get_live(kind, {"metadata": {**owner, "namespace": metadata(manifest)["namespace"]}})
+    except Forbidden:
+        executor.state.reports.unchecked_reference(manifest, owner)
     except (ApiError, ValueError) as error:
         return isinstance(error, ObjectGone)
     finally:

@@ -86,14 +86,17 @@ class CopiedMarks:
         target = (qualified_kind(self.target), reference(self.target))
         return [source for source in self.sources if (qualified_kind(source), reference(source)) != target]
 
+    def is_child_of(self, source: Raw) -> bool:
+        """Return whether the target is synced, or has an owner reference to a source."""
+        return self.is_child or reference_to(self.target, identity(source)) is not None
+
     def _is_clone(self, source: Raw, key: str) -> bool:
         """Return whether the target may get a source's ID. The record then keeps it from deleting that resource."""
         status = self.target.get("status")
         for field, value in status.items() if isinstance(status, dict) else ():
             if record_key(field) == key and is_set(value) and stored_id(source, field) in (None, value):
                 return True
-        uid = identity(source)
-        is_child = self.is_child or reference_to(self.target, uid) is not None or labeled_owner_of(self.target) == uid
+        is_child = self.is_child_of(source) or labeled_owner_of(self.target) == identity(source)
         return not is_child and qualified_kind(source) == qualified_kind(self.target)
 
 

@@ -18,6 +18,7 @@ from opkit._core.api.marks import (
     PROVENANCE_ANNOTATION,
 )
 from opkit._core.api.owner_references import AlreadyTaken, already_owned, controller_of, qualified_kind
+from opkit._core.api.tool_marks import APPLY_SET_LABEL
 from opkit._core.bounded_dict import BoundedDict
 from opkit._core.config.defaults import NEWEST, DefaultsInEffect
 from opkit._core.safe_text import escape_line
@@ -176,6 +177,27 @@ class Reports:
                 "delete the object or the reference. Remove it from metadata.ownerReferences.",
                 escape_line(describe(manifest)),
                 escape_line(f"{owner['kind']} {owner['name']}"),
+            )
+
+    def unchecked_reference(self, manifest: Raw, owner: Raw) -> None:
+        """Warn about an owner reference that may be invalid, once for each pair of kinds."""
+        if self._is_new(manifest["kind"], f"get {owner['kind']}"):
+            logger.warning(
+                "%s has an owner reference to %s, which the operator may not get. Unless that owner is in the same "
+                "namespace, Kubernetes deletes the object or the reference after each write. Remove a copied reference "
+                "from metadata.ownerReferences, or allow the operator to get that kind.",
+                escape_line(describe(manifest)),
+                escape_line(f"{owner['kind']} {owner['name']}"),
+            )
+
+    def keeps_apply_set(self, manifest: Raw) -> None:
+        """Warn about a child that stays in its owner's ApplySet, once for each kind."""
+        if self._is_new(manifest["kind"], "ApplySet"):
+            logger.warning(
+                "The %s keeps its owner's label %s, because a selector may need it. If the ApplySet has that kind, "
+                "kubectl apply --prune deletes such objects. Remove the label from the manifest and its selectors.",
+                manifest["kind"],
+                APPLY_SET_LABEL,
             )
 
     def selects_left_out_label(self, kind: str, label: str) -> None:

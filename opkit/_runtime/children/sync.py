@@ -183,7 +183,8 @@ class ChildSync:
         ownership = self._ownership(listed, manifest, resource, label, adopt)
         if not ownership.options.is_cross_namespace:
             add_owner(manifest, owner, self._reference)
-        manifest = await without_copies(self._executor, resource, CopiedMarks([owner], manifest, is_child=True))
+        copies = CopiedMarks([owner], manifest, is_child=True)
+        manifest = await without_copies(self._executor, resource, copies, lambda: self._parent)
         cached_bodies = self._executor.writer.cached(resource, meta["name"], namespace)
         child = _Child(resource, ownership.prepared(manifest, next(iter(cached_bodies), None)), ownership)
         child.listed_finalizers = meta.get("finalizers") or ()

@@ -223,6 +223,46 @@ def test_a_reference_to_a_missing_object_causes_no_loop(start):
     assert op.exists(CHILD) and len(op.writes()) == 1
 
 
+@pytest.fixture
+def mirror(registry, event_injector):
+    """Return a function that starts an operator, which copies the owners of a Secret in another namespace."""
+
+    def mirror(verb, *, is_referenced, may_get):
+        if is_referenced:
+            opkit.references("secrets", of=APPS, registry=registry)(lambda: ("kube-public", "source"))
+
+        @opkit.reconcile(APPS, owns=["secrets"], registry=registry)
+        def reconcile(body, cluster):
+            source = cluster.get("secrets", "source", "kube-public")
+            WRITES[verb](cluster, body, secret(ownerReferences=source.metadata["ownerReferences"]))
+
+        op = event_injector(registry)
+        far = op.get(op.add("configmaps", "far", "kube-public"))
+        owners = [{"apiVersion": "v1", "kind": "ConfigMap", "name": far.name, "uid": far.uid}]
+        op.add(secret(name="source", namespace="kube-public", ownerReferences=owners))
+        if not may_get:
+            op.fail("get", "configmaps").times(1000, status=403)
+        op.add(*APP)
+        return op
+
+    return mirror
+
+
+@pytest.mark.parametrize("verb", ["sync", "retain", "owned apply"])
+@pytest.mark.parametrize("evidence", ["reference", "request"])
+def test_a_reference_from_a_third_object_causes_no_loop(mirror, verb, evidence):
+    op = mirror(verb, is_referenced=evidence == "reference", may_get=evidence == "request")
+    op.advance(5)
+    assert op.exists(CHILD) and len(op.writes()) == 1
+
+
+def test_a_reference_that_cannot_be_checked_is_written_with_a_warning(mirror, caplog):
+    op = mirror("create_only", is_referenced=False, may_get=False)
+    op.advance(5)
+    assert "far" in [owner["name"] for owner in op.writes()[0].body["metadata"]["ownerReferences"]]
+    assert caplog.text.count("an owner reference to ConfigMap far, which the operator may not get") == 1
+
+
 def test_a_child_leaves_the_apply_set_of_a_deleted_owner(start):
     op = start("retain", {})
     op.delete(APP)
@@ -255,3 +295,5 @@ def test_the_owners_labels_still_select_pods_and_generated_names(registry, event
     assert_converged(op)
     assert APPLY_SET in op.get("pods", "web").labels
     assert "remove that label from the selector" in caplog.text
+    for kind in ("Pod", "Secret"):
+        assert f"The {kind} keeps its owner's label {APPLY_SET}" in caplog.text
