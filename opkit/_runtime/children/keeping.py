@@ -9,10 +9,10 @@ from opkit._core.api.resource import Resource
 from opkit._core.api.tool_marks import APPLY_SET_LABEL, LEFT_OUT
 from opkit._runtime.children.decisions import PruneAction
 from opkit._runtime.children.inherited import with_repairs
-from opkit._runtime.children.marks import Marks, Relation, named_owner, origin_of, recorded_owner
+from opkit._runtime.children.marks import Marks, Relation, is_set_by_user, named_owner, origin_of, recorded_owner
 from opkit._runtime.children.ownership import detaching_changes
 from opkit._runtime.children.state import ChildrenState
-from opkit._runtime.writer.field_managers import applied_by
+from opkit._runtime.writer.field_managers import applied_by, managers_of, owner_path
 
 _SIGNS = (("annotations", KEEP_ANNOTATION), *LEFT_OUT)
 
@@ -55,7 +55,19 @@ def needed_changes(child: Raw, owner: Raw, marks: Marks, state: ChildrenState) -
         changes = _releasing_changes(child, owner, marks, state.author.operator)
     elif marks.installation not in (None, state.author.installation):
         return {}  # that installation may run a release that would undo a repair
+    if is_set_by_user(marks.keep) and not is_deleting(child):
+        remaining = changes.get("ownerReferences", references_of(child)) or ()
+        foreign = [other for other in remaining if not _may_be_written_by(state.author.operator, child, other)]
+        if len(foreign) < len(remaining):
+            changes["ownerReferences"] = foreign or None
     return with_repairs(changes, child, owner, state.finalizers.stuck(child, owner))
+
+
+def _may_be_written_by(operator: str, child: Raw, reference: Raw) -> bool:
+    """Return whether only an operator has given a child an owner reference. A cached child does not show that."""
+    managers = managers_of(child, owner_path(reference["uid"]))
+    is_ours = bool(managers) and all(manager.startswith(f"{operator}/") for manager in managers)
+    return is_ours or "managedFields" not in metadata(child)
 
 
 def _releasing_changes(child: Raw, owner: Raw, marks: Marks, operator: str) -> Raw:

@@ -163,6 +163,11 @@ def read_marks(
     return marks
 
 
+def is_set_by_user(keep: str | None) -> bool:
+    """Return whether a value of `opkit/keep` is none that opkit writes."""
+    return keep not in (None, RETAINED, RELEASED)
+
+
 def is_cross_namespace(owner: Raw, child: Raw) -> bool:
     """Return whether a child can't have a reference to its owner, because of its namespace."""
     return owner["metadata"].get("namespace") not in (None, child["metadata"].get("namespace"))

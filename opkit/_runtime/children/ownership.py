@@ -20,7 +20,7 @@ from opkit._core.api.owner_references import controller_of, has_same_name, quali
 from opkit._runtime.apply.field_record import record_key
 from opkit._runtime.children.decisions import ChildOptions, PruneAction, WriteAction, decide_write, needs_origin
 from opkit._runtime.children.inherited import with_opt_out
-from opkit._runtime.children.marks import RELEASED, RETAINED, Marks, Relation, origin_of, read_marks
+from opkit._runtime.children.marks import RELEASED, RETAINED, Marks, Relation, is_set_by_user, origin_of, read_marks
 
 _OWNING = (WriteAction.OWN, WriteAction.ADOPT)
 
@@ -99,7 +99,7 @@ class Ownership:
                     if value is None:
                         del values[key]
         if action not in _OWNING:
-            meta["ownerReferences"] = self._other_references(manifest)
+            meta["ownerReferences"] = [] if is_set_by_user(keep) else self._other_references(manifest)
             meta = {key: value for key, value in meta.items() if value not in ([], {})}
         marked = {**manifest, "metadata": meta}
         has_owner = meta.get("ownerReferences") or self._other_references(stored or {})

@@ -190,6 +190,16 @@ class Reports:
                 escape_line(f"{owner['kind']} {owner['name']}"),
             )
 
+    def retained_with_owner(self, manifest: Raw, owner: Raw) -> None:
+        """Warn about a retained child that shares an owner with its own, once for each pair of kinds."""
+        if self._is_new(manifest["kind"], f"retained with {owner.get('kind')}"):
+            logger.warning(
+                "%s is retained, but its manifest has an owner reference to %s, which also owns the handled object. "
+                "Deleting that deletes both. To keep the child, remove the reference from metadata.ownerReferences.",
+                escape_line(describe(manifest)),
+                escape_line(f"{owner.get('kind')} {owner.get('name')}"),
+            )
+
     def keeps_apply_set(self, manifest: Raw) -> None:
         """Warn about a child that stays in its owner's ApplySet, once for each kind."""
         if self._is_new(manifest["kind"], "ApplySet"):

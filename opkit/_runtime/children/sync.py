@@ -16,6 +16,7 @@ from typing import Any
 from opkit._core.api.body import Body, Raw, identity, metadata, reference
 from opkit._core.api.children import DATA_KINDS, group_label_value
 from opkit._core.api.marks import GROUP_LABEL, KEEP_ANNOTATION, PARTS
+from opkit._core.api.owner_references import reference_to, references_of
 from opkit._core.api.resource import Resource
 from opkit._runtime.apply.no_op_applies import Comparison
 from opkit._runtime.children.collector_wait import FinalizerPostponed
@@ -188,6 +189,9 @@ class ChildSync:
         cached_bodies = self._executor.writer.cached(resource, meta["name"], namespace)
         child = _Child(resource, ownership.prepared(manifest, next(iter(cached_bodies), None)), ownership)
         child.listed_finalizers = meta.get("finalizers") or ()
+        for other in references_of(manifest) if listed.is_retained else ():
+            if reference_to(owner, other.get("uid", "")) is not None:
+                self._state.reports.retained_with_owner(manifest, other)
         if _key_of(resource, manifest) == _key_of(self._parent.resource, owner):
             raise ValueError(f"cluster.sync(): {_describe(child)} is the handled object, which can't own itself")
         for cached in cached_bodies:

@@ -223,6 +223,41 @@ def test_a_reference_to_a_missing_object_causes_no_loop(start):
     assert op.exists(CHILD) and len(op.writes()) == 1
 
 
+def with_parent(kind):
+    return {"ownerReferences": [{"apiVersion": "v1", "kind": kind, "name": "parent"}]}
+
+
+@pytest.mark.parametrize("verb", [*OWNING, "retain"])
+@pytest.mark.parametrize("is_idle", [False, True])
+@pytest.mark.parametrize("edit", [{}, {"ownerReferences": None}])
+def test_an_annotated_child_loses_every_owner_that_the_handler_gave_it(start, verb, is_idle, edit):
+    op = start(verb, with_parent("ConfigMap"))
+    op.modify(APP, {"spec": {"idle": is_idle}})
+    op.settle()
+    op.modify(CHILD, {"metadata": {"annotations": {"opkit/keep": "true"}, **edit}})
+    op.settle()
+    assert_converged(op)
+    op.delete(("configmaps", "parent"))
+    op.settle()
+    assert not op.exists(APP) and op.exists(CHILD)
+
+
+def test_an_annotated_child_keeps_an_owner_from_another_client(start):
+    op = start("retain", {})
+    other = op.get(op.add("configmaps", "other"))
+    theirs = [{"apiVersion": "v1", "kind": "ConfigMap", "name": other.name, "uid": other.uid}]
+    patch_as(op, "another-operator", {"ownerReferences": theirs, "annotations": {"opkit/keep": "true"}})
+    op.settle()
+    assert op.get(CHILD).metadata["ownerReferences"] == theirs
+
+
+@pytest.mark.parametrize("verb", ["sync", "retain"])
+def test_a_retained_child_with_its_owners_owner_gets_a_warning(start, verb, caplog):
+    op = start(verb, with_parent("ConfigMap"))
+    op.trigger(APP)
+    assert caplog.text.count("is retained, but its manifest has an owner reference") == (verb == "retain")
+
+
 @pytest.fixture
 def mirror(registry, event_injector):
     """Return a function that starts an operator, which copies the owners of a Secret in another namespace."""
