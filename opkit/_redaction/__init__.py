@@ -1,1 +1,1 @@
-"""Remove input values from the text of errors. The exceptions themselves keep them."""
+"""Remove input values from the text of errors, and opkit's variables from their tracebacks."""

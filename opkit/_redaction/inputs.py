@@ -23,7 +23,7 @@ _INPUT_CONTEXT = frozenset({"error", "tag", "attribute"})
 def repeated_inputs(*errors: BaseException | None) -> set[str] | None:
     """Return the input values in the messages of these and all chained validation errors, or `None` without any."""
     found = []
-    for error in _chained(errors):
+    for error in chained(errors):
         with contextlib.suppress(Exception):  # an input's own methods may raise
             if (values := _inputs_of(error)) is not None:
                 found.append(values)
@@ -68,7 +68,8 @@ def schema_messages(error: BaseException) -> list[str]:
     return [detail["msg"] for detail in _details(error) if not _may_repeat_input(detail)]
 
 
-def _chained(errors: Iterable[object]) -> Iterator[BaseException]:
+def chained(errors: Iterable[object]) -> Iterator[BaseException]:
+    """Yield these exceptions, and each one that they hold as a cause, context, argument or member."""
     pending = list(errors)
     visited: set[int] = set()
     while pending:

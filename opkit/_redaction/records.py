@@ -1,11 +1,14 @@
-"""Remove the input values of validation errors from log records, before any logging handler gets them."""
+"""Remove the inputs of validation errors and opkit's variables from log records, before a logging handler gets them."""
 
 from __future__ import annotations
 
 import contextlib
 import logging
+import types
+from collections.abc import Callable
 from typing import Any
 
+from opkit._redaction.frames import hide_variables, involves_opkit, without_variables
 from opkit._redaction.text import redact
 from opkit._redaction.values import REDACTED
 
@@ -18,14 +21,37 @@ _LOGGERS = (
 
 
 def redact_loggers() -> None:
-    """Redact the records of opkit's and kopf's loggers, however logging is configured."""
+    """Redact the records of opkit's and kopf's loggers, and opkit's frames in all, however logging is configured."""
     for name in _LOGGERS:
         logging.getLogger(name).addFilter(redact_record)
+    # A handler may log with any logger, and no filter sees the records of all.
+    if not isinstance(factory := logging.getLogRecordFactory(), _RecordFactory):
+        logging.setLogRecordFactory(_RecordFactory(factory))
+
+
+class _RecordFactory:
+    """Make log records with another factory, and hide the variables of opkit's frames in their exceptions."""
+
+    def __init__(self, make: Callable[..., logging.LogRecord]) -> None:
+        self._make = make
+
+    def __call__(self, *args: Any, **kwargs: Any) -> logging.LogRecord:
+        record = self._make(*args, **kwargs)
+        _redact_frames(record)
+        return record
+
+
+def _redact_frames(record: logging.LogRecord) -> None:
+    match record.exc_info:
+        case (_, BaseException() as error, types.TracebackType() | None as frames) if involves_opkit(error):
+            hide_variables(error)
+            record.exc_info = (type(error), error, without_variables(frames))
 
 
 def redact_record(record: logging.LogRecord) -> bool:
     """Redact a record's message and traceback text, as a logging filter. `exc_info` keeps the exception."""
     redact_message(record)
+    _redact_frames(record)  # the record factory may have been replaced
     if record.exc_info and record.exc_info[1] is not None:
         text = logging.Formatter().formatException(record.exc_info)
         if (redacted := redact(text, record.exc_info[1])) != text:

@@ -13,6 +13,7 @@ from opkit._core.api.children import CreateOnly, Retained
 from opkit._core.api.protocol import PatchType, Propagation
 from opkit._core.api.selector import AnyLabelSelector
 from opkit._crd.objects import ResourceClass
+from opkit._redaction.frames import hides_variables
 from opkit._runtime.children.listed import as_list
 from opkit._runtime.handlers.cluster import LOG_LIMIT, AnyBody, AnyResource, Cluster, Manifest, ResourceName, Typed
 from opkit._runtime.handlers.invoker import in_loop_thread, wait_for
@@ -110,6 +111,7 @@ class BlockingCluster:
         self, resource: ResourceClass, name: str, namespace: str | None = None, *, missing_ok: bool, subresource: str
     ) -> Body | None: ...
 
+    @hides_variables
     def get(
         self,
         resource: Any,
@@ -168,6 +170,7 @@ class BlockingCluster:
         all_namespaces: bool | None = None,
     ) -> builtins.list[Body]: ...
 
+    @hides_variables
     def list(
         self,
         resource: Any,
@@ -181,6 +184,7 @@ class BlockingCluster:
         found: builtins.list[Any] = self._wait(listing)
         return found
 
+    @hides_variables
     def create(
         self,
         body: Manifest,
@@ -209,6 +213,7 @@ class BlockingCluster:
         adopt: bool | None = None,
     ) -> builtins.list[Body | Any]: ...
 
+    @hides_variables
     def sync(
         self,
         children: Iterable[Any],
@@ -220,6 +225,7 @@ class BlockingCluster:
         stored: builtins.list[Any] = self._wait(self._access.sync(as_list(children), group=group, adopt=adopt))
         return stored
 
+    @hides_variables
     def apply(
         self,
         body: Manifest,
@@ -231,6 +237,7 @@ class BlockingCluster:
     ) -> Body:
         return self._wait(self._access.apply(body, owner, force, manager, adopt=adopt))
 
+    @hides_variables
     def patch(
         self,
         resource: AnyResource,
@@ -243,11 +250,13 @@ class BlockingCluster:
     ) -> Body:
         return self._wait(self._access.patch(resource, name, namespace, patch, type, subresource=subresource))
 
+    @hides_variables
     def patch_status(
         self, resource: AnyResource, name: str, namespace: str | None, patch: Any, type: PatchType = "merge"
     ) -> Body:
         return self._wait(self._access.patch_status(resource, name, namespace, patch, type))
 
+    @hides_variables
     def replace(self, body: Manifest) -> Body:
         return self._wait(self._access.replace(body))
 
