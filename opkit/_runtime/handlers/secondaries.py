@@ -22,6 +22,7 @@ from opkit._core.api.watch import EVERYTHING, MetadataBody, Watch, WatchOptions,
 from opkit._core.config.settings import Role
 from opkit._crd.objects import read_object, selector_of
 from opkit._crd.write_back.readings import Readings
+from opkit._redaction.frames import hide_variables
 from opkit._redaction.values import leaves
 from opkit._registry.plan import options
 from opkit._registry.plan.parts import ControllerPlan, Handler, Watched
@@ -87,6 +88,8 @@ class ObjectReader(Protocol):
     async def children(self, primary: Raw, labels: str, *, is_refreshed: bool, is_reconcile: bool) -> list[Raw]: ...
 
     def namespaces_of(self, primary: Raw, name: str) -> Collection[str | None]: ...
+
+    def reaches_other_namespaces(self, primary: Raw) -> bool: ...
 
     def count(self, uid: str) -> int | None: ...
 
@@ -162,6 +165,10 @@ class Secondaries:
         self._omissions: dict[str, tuple[ObjectReader, NotSynced]] = {}
         """By the UID of each object being handled: why a result of `secondary()` may have been incomplete."""
         self._has_warned_of_omission = False
+        self._ambiguous: set[tuple[str, str]] = set()
+        """The resources for which a lookup that needs a namespace has been logged."""
+        self._local: dict[str, set[ObjectReader]] = {}
+        """By the UID of each object being handled: the readers that are known to stay in its namespace."""
         self.follow_ups = FollowUps()
         self.missing_kinds = MissingKinds(store, scheduler)
         if self.is_used:
@@ -221,6 +228,7 @@ class Secondaries:
         uid = identity(primary)
         self._unrefreshed.pop(uid, None)
         self._omissions.pop(uid, None)
+        self._local.pop(uid, None)
         for member in self._visible_to(handler):
             for reader in member._readers:
                 reader.release(uid)
@@ -238,8 +246,12 @@ class Secondaries:
             self._callers.add(handler)
             words = name_parts(resource)
             cls = words[0] if words and isinstance(words[0], type) else None
-            bodies = self._runtime.in_loop(self._read, resource, primary, handler, name, namespace, source)
-            found = [read_object(cls, body, readings) if cls else body for body in bodies]
+            try:
+                bodies = self._runtime.in_loop(self._read, resource, primary, handler, name, namespace, source)
+                found = [read_object(cls, body, readings) if cls else body for body in bodies]
+            except Exception as error:
+                hide_variables(error)  # like `hides_variables`, which is too slow to apply for each run
+                raise
             return found if name is _ALL else next(iter(found), None)
 
         return cast(Secondary, secondary)
@@ -358,6 +370,8 @@ class Secondaries:
         readers = self._readers_for(resource, primary, handler)
         if source is not None and readers:
             readers = _from_source(readers, source)
+        if len(readers) > 1 and child is not _ALL and namespace is None:
+            self._warn_if_ambiguous(readers, primary, handler)
         # A list of an object's own Secrets must not also have the credentials of what it refers to.
         direct = [reader for reader in readers if reader.via is None]
         chained = [reader for reader in readers if reader.via is not None]
@@ -370,6 +384,29 @@ class Secondaries:
         # Nor may those credentials stand in for a missing object whose name a user has chosen.
         own = metadata(primary).get("namespace")
         return self._read_from(chained, primary, handler, child, own) if own else []
+
+    def _warn_if_ambiguous(self, readers: list[ObjectReader], primary: Raw, handler: Handler) -> None:
+        """Warn once per resource that a lookup by name could find another namespace's object in place of a child."""
+        owned = next((reader.resource for reader in readers if reader.is_owned), None)
+        if owned is None or owned.kind_key in self._ambiguous:
+            return
+        uid = identity(primary)
+        # A task that a handler has started may read after `release`.
+        local = self._local.setdefault(uid, set()) if uid in self._unrefreshed else set()
+        related = [reader for reader in readers if not reader.is_owned and reader not in local]
+        if not any(reader.reaches_other_namespaces(primary) for reader in related):
+            local.update(related)
+            return
+        self._ambiguous.add(owned.kind_key)
+        logger.warning(
+            "%s calls secondary() for one %s without a namespace, but %s %s also refers to that kind in another "
+            "namespace. If a child is missing, the call can return that namespace's object with the same name. Pass "
+            "namespace= to secondary().",
+            handler.name,
+            owned.kind,
+            primary.get("kind"),
+            reference(primary),
+        )
 
     def _named_in(
         self, readers: list[ObjectReader], primary: Raw, handler: Handler, name: str | None

@@ -135,6 +135,19 @@ class SecondaryReader:
         """Return the namespaces in which a references function has last given a name."""
         return self._dependents.namespaces_of(primary, name)
 
+    def reaches_other_namespaces(self, primary: Raw) -> bool:
+        """Return whether a primary object refers or is mapped to objects in another namespace, existing or not."""
+        if not self.resource.namespaced:
+            return False
+        namespaces = set(self._dependents.named_namespaces(primary))
+        for selector in self._dependents.selectors(primary):
+            if selector.namespaces is None and selector.query.namespace is None:
+                return True
+            namespaces.update(selector.namespaces or ())
+        if self._dependents.names(primary) is None:  # only the objects of a mapper can tell
+            namespaces.update(metadata(raw).get("namespace") for raw in self._read_known(primary, []))
+        return not namespaces <= {metadata(primary).get("namespace")}
+
     def is_invalid_referrer(self, primary: Raw) -> bool:
         """Return whether a primary object's own references function fails for it, or can't be called."""
         return self._dependents.is_invalid_referrer(primary)

@@ -100,3 +100,98 @@ def test_the_cleanup_of_an_invalid_object_gets_only_what_the_provider_names(even
     op.delete(("buckets", "photos", "team-a"))
     op.drain()
     assert namespaces == [expected]
+
+
+def lookup_warnings(caplog):
+    return [message for message in caplog.messages if "Pass namespace= to secondary()" in message]
+
+
+@pytest.mark.full(keep=4)
+@pytest.mark.parametrize("relation", ["chain", "name", "selector", "mapper"])
+def test_a_lookup_of_an_owned_kind_warns_once_before_names_collide(start, registry, caplog, relation):
+    relate_the_platforms_secret(registry, relation)
+
+    @opkit.reconcile(BUCKETS, owns=["secrets"], registry=registry)
+    def reconcile(name, secondary, patch):
+        patch.status["found"] = bool(secondary("secrets", f"{name}-key"))
+
+    op = start(registry)
+    op.add("configs", "default", "platform")
+    if relation == "mapper":  # the others need no Secret
+        op.add("secrets", "login", "platform")
+    op.advance(5)
+    op.add("buckets", "photos", "team-a")
+    assert found(op) is False
+    op.modify(("buckets", "photos", "team-a"), {"spec": {"size": 2}})
+    assert found(op) is False
+    (warning,) = lookup_warnings(caplog)
+    assert "reconcile calls secondary() for one Secret" in warning
+    assert "Bucket team-a/photos" in warning
+
+
+def test_the_warning_comes_when_the_object_first_refers_to_another_namespace(event_injector, registry, caplog):
+    opkit.references(CONFIGS, of=BUCKETS, registry=registry)(lambda: ("platform", "default"))
+    opkit.references("secrets", of=BUCKETS, registry=registry)(lambda spec: (spec.get("namespace"), "login"))
+    op = run(event_injector, registry)
+    assert found(op) == ["none", "none"]
+    assert not lookup_warnings(caplog)
+    op.modify(("buckets", "photos", "team-a"), {"spec": {"namespace": "platform"}})
+    assert found(op) == ["platform", "platform"]
+    assert len(lookup_warnings(caplog)) == 1
+
+
+@pytest.mark.parametrize(("selected", "count"), [("team-a", 0), ("platform", 1)])
+def test_a_namespace_selector_warns_if_it_matches_another_namespace(event_injector, registry, caplog, selected, count):
+    opkit.references(CONFIGS, of=BUCKETS, registry=registry)(lambda: ("platform", "default"))
+
+    @opkit.references("secrets", of=BUCKETS, namespace_selectors=True, registry=registry)
+    def logins():
+        return opkit.select({"app": "none"}, namespace_selector={"kubernetes.io/metadata.name": selected})
+
+    assert found(run(event_injector, registry)) == ["none", "none"]
+    assert len(lookup_warnings(caplog)) == count
+
+
+def test_a_cluster_scoped_owner_is_warned_of_any_namespace(event_injector, registry, caplog):
+    opkit.references("secrets", of="namespaces", registry=registry)(lambda: ("platform", "login"))
+
+    @opkit.reconcile("namespaces", owns=["secrets"], registry=registry)
+    async def reconcile(name, secondary):
+        secondary("secrets", name)
+
+    op = event_injector(registry)
+    op.add("namespaces", "team-a")
+    op.settle()
+    assert len(lookup_warnings(caplog)) == 1
+
+
+def provider():
+    return "platform", "login"
+
+
+@pytest.mark.parametrize(
+    ("target", "owns", "look_up"),
+    [
+        ("login", "secrets", lambda secondary: secondary("secrets", "key")),
+        (("team-a", "login"), "secrets", lambda secondary: secondary("secrets", "key")),
+        (opkit.select({}), "secrets", lambda secondary: secondary("secrets", "key")),
+        (None, "secrets", lambda secondary: secondary("secrets", "key", "team-a")),
+        (None, "secrets", lambda secondary: secondary("secrets")),
+        (None, "secrets", lambda secondary: secondary("secrets", "login", source=provider)),
+        (None, "configmaps", lambda secondary: [secondary("secrets", "login"), secondary("configmaps", "key")]),
+    ],
+    ids=["name", "pair", "selector", "namespace", "list", "source", "not owned"],
+)
+def test_an_unambiguous_lookup_does_not_warn(event_injector, registry, caplog, outcomes, target, owns, look_up):
+    opkit.references("secrets", of=BUCKETS, registry=registry)(provider if target is None else lambda: target)
+
+    @opkit.reconcile(BUCKETS, owns=[owns], registry=registry)
+    async def reconcile(secondary):
+        look_up(secondary)
+
+    op = event_injector(registry)
+    op.add("secrets", "login", "platform")
+    op.add("buckets", "photos", "team-a")
+    op.advance(5)
+    assert outcomes(op)[-1] == "success"
+    assert not lookup_warnings(caplog)
