@@ -28,7 +28,7 @@ import contextlib
 import dataclasses
 import datetime
 import math
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
 from opkit._aliases.modules import export_legacy_names
@@ -430,6 +430,7 @@ class TemporaryError(Exception):
     Fail the current reconcile and request a retry. Raise this in a handler.
 
     The retry happens after exactly `delay` seconds, or after the retry policy's backoff if `delay` is `None`.
+    In an exception group, as from `asyncio.TaskGroup`, the longest delay applies.
 
     ```python
     def reconcile(status):
@@ -549,6 +550,8 @@ class PermanentError(Exception):
     """
     Fail the current reconcile, and don't retry it until the object changes. Raise this in a handler.
 
+    An exception group, as from `asyncio.TaskGroup`, is permanent only if all its errors are.
+
     ```python
     def reconcile(spec):
         if spec["engine"] not in ("postgres", "mysql"):
@@ -583,14 +586,26 @@ class Denied(Exception):
         self.causes = tuple((str(field), str(text)) for field, text in pairs)
 
 
+def errors_in(error: BaseException | None) -> list[BaseException]:
+    """Return the errors in an exception group, at any depth. Any other exception is its own only error."""
+    if isinstance(error, BaseExceptionGroup):
+        return [found for member in error.exceptions for found in errors_in(member)]
+    return [] if error is None else [error]
+
+
 def is_temporary(error: BaseException | None) -> bool:
-    """Return whether an error is opkit's or kopf's `TemporaryError`."""
-    return _is_named(error, "TemporaryError")
+    """Return whether an error is opkit's or kopf's `TemporaryError`, or a group of them and any permanent errors."""
+    retried = [member for member in errors_in(error) if not _is_named(member, "PermanentError")]
+    return _is_named(error, "TemporaryError") or _are_named(retried, "TemporaryError")
 
 
 def is_permanent(error: BaseException | None) -> bool:
-    """Return whether an error is opkit's or kopf's `PermanentError`."""
-    return _is_named(error, "PermanentError")
+    """Return whether an error is opkit's or kopf's `PermanentError`, or a group of only such errors."""
+    return _is_named(error, "PermanentError") or _are_named(errors_in(error), "PermanentError")
+
+
+def _are_named(errors: list[BaseException], name: str) -> bool:
+    return bool(errors) and all(_is_named(error, name) for error in errors)
 
 
 def _is_named(error: BaseException | None, name: str) -> bool:
@@ -606,6 +621,10 @@ _LONGEST = 4096
 # The maximum length of each cause in the text of an `ApiError`.
 _LONGEST_CAUSE = 400
 
+# How many errors of an exception group are named, and their total length, which must fit in a condition or an Event.
+MAX_GROUP_ERRORS = 10
+_LONGEST_GROUP = 900
+
 
 def shortened(text: str, longest: int = _LONGEST) -> str:
     """Limit an error message to `longest` characters. It loses its middle, because the cause often comes last."""
@@ -620,12 +639,26 @@ def joined_lines(text: str) -> str:
 
 def describe(error: BaseException) -> str:
     """Return an error's type and first line, redacted and truncated if needed."""
+    if isinstance(error, BaseExceptionGroup):
+        return describe_group(error, describe)
     kind = type(error).__name__
     try:
         text = summary_line(str(error), error)
     except Exception as failure:  # a user-defined `__str__` must not crash the runtime
         return f"{kind} (str() raised {type(failure).__name__})"
     return shortened(f"{kind}: {text}") if text else kind
+
+
+def describe_group(group: BaseExceptionGroup[Any], describe_error: Callable[[BaseException], str]) -> str:
+    """Return the distinct causes in an exception group on one line, after the group's own message if it has one."""
+    # Sorted, so that the order in which tasks fail does not rewrite a condition or post another Event.
+    causes = sorted({describe_error(error) for error in errors_in(group)})
+    shown = causes[:MAX_GROUP_ERRORS]
+    text = "; ".join(shortened(cause, _LONGEST_GROUP // len(shown)) for cause in shown) if causes[1:] else causes[0]
+    if len(causes) > len(shown):
+        text += f" (and {len(causes) - len(shown)} more)"
+    title = summary_line(group.message, group)
+    return shortened(text if title in ("", "unhandled errors in a TaskGroup") else f"{title}: {text}")
 
 
 export_legacy_names(__name__)

@@ -228,7 +228,7 @@ class HandlerCalls:
         except BaseException as error:
             # No exception may stop the operator. Even SystemExit only fails this reconcile.
             refusals, others = split_throttled(error)
-            report = _failed(error, describe_failure(others[0] if refusals and others else error))
+            report = _failed(error, describe_failure(BaseExceptionGroup("", others) if refusals and others else error))
             if refusals:
                 throttled = self._note_refused(run.raw, refusals, started)
                 report = report if others else throttled

@@ -8,7 +8,7 @@ import re
 
 from opkit._core.api.secret_errors import redact_error
 from opkit._redaction.text import summary_line
-from opkit.errors import ApiError, Throttled, describe, joined_lines, shortened
+from opkit.errors import ApiError, Throttled, describe, describe_group, errors_in, joined_lines, shortened
 
 # A validation error names its kind, and so is known to quote no Secret.
 _ABOUT_ANOTHER_KIND = re.compile(r'(?!Secret )[A-Z][\w.-]* "[^"]*" is invalid')
@@ -16,6 +16,8 @@ _ABOUT_ANOTHER_KIND = re.compile(r'(?!Secret )[A-Z][\w.-]* "[^"]*" is invalid')
 
 def describe_failure(error: BaseException) -> str:
     """Return an exception's type and first line, with the whole message of any API error in it."""
+    if isinstance(error, BaseExceptionGroup):
+        return describe_group(error, describe_failure)
     with contextlib.suppress(Exception):  # a user-defined `__str__` may raise, and a response may not be JSON
         text, cause = str(error), error.__cause__ or error.__context__
         if (found := _library_error(error)) is not None:
@@ -31,18 +33,9 @@ def describe_failure(error: BaseException) -> str:
 
 def split_throttled(error: BaseException) -> tuple[list[Throttled], list[BaseException]]:
     """Return the `Throttled` errors and the other errors in an exception, which may be a nested group."""
-    refusals: list[Throttled] = []
-    others: list[BaseException] = []
-    pending = [error]
-    while pending:
-        member = pending.pop()
-        if isinstance(member, BaseExceptionGroup):
-            pending += reversed(member.exceptions)
-        elif isinstance(member, Throttled):
-            refusals.append(member)
-        else:
-            others.append(member)
-    return refusals, others
+    errors = errors_in(error)
+    refusals = [member for member in errors if isinstance(member, Throttled)]
+    return refusals, [member for member in errors if not isinstance(member, Throttled)]
 
 
 def _library_error(error: BaseException) -> ApiError | None:

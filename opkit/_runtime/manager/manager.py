@@ -52,7 +52,7 @@ from opkit._runtime.observers.observer import Observer
 from opkit._runtime.recorder.recorder import EventRecorder
 from opkit._runtime.threads import Pool, intercept_executor_calls
 from opkit._runtime.writer.writer import Writer
-from opkit.errors import RegistrationError, StartupError, describe, is_temporary
+from opkit.errors import RegistrationError, StartupError, describe, errors_in, is_temporary
 
 if TYPE_CHECKING:
     from opkit._leaderelection.election import Election
@@ -85,9 +85,15 @@ async def start_up(
                     raise StartupError(
                         f"the startup handler {handler.name} ({handler.file}:{handler.line}) failed: {describe(error)}"
                     ) from error
-                delay = seconds(getattr(error, "delay", None), "the delay of a TemporaryError")
-                _activity_logger.warning("The startup handler %s failed and will be retried: %s", handler.name, error)
-                await stop.sleep(_PAUSE if delay is None else delay)
+                why = describe(error) if isinstance(error, ExceptionGroup) else error
+                pause = max(map(_pause_after, filter(is_temporary, errors_in(error))), default=_PAUSE)
+                _activity_logger.warning("The startup handler %s failed and will be retried: %s", handler.name, why)
+                await stop.sleep(pause)
+
+
+def _pause_after(error: BaseException) -> float:
+    delay = seconds(getattr(error, "delay", None), "the delay of a TemporaryError")
+    return _PAUSE if delay is None else delay
 
 
 async def shut_down(handlers: Iterable[Handler], arguments: Mapping[str, Any], invoker: Invoker) -> None:

@@ -10,6 +10,7 @@ from __future__ import annotations
 import dataclasses
 import logging
 import random
+import types
 
 from opkit._core.api.body import Raw, metadata
 from opkit._core.reconcile.missing_evidence import MissingEvidence
@@ -18,7 +19,7 @@ from opkit._core.reconcile.results import seconds
 from opkit._core.reconcile.retry import Retry
 from opkit._core.reconcile.triggers import Trigger
 from opkit._workqueue.requests import RESYNC_ONLY, Request
-from opkit.errors import AlreadyOwned, ApiError, NotSynced, OutcomeUnknown, is_permanent, is_temporary
+from opkit.errors import AlreadyOwned, ApiError, NotSynced, OutcomeUnknown, errors_in, is_permanent, is_temporary
 
 logger = logging.getLogger("opkit.objects")
 
@@ -69,7 +70,7 @@ class RetryPolicy:
             return _postponed(request, now + report.throttled_for)
         if report.outcome is not Outcome.FAILURE:
             return None
-        if request.attempt > _DELETE_RETRIES and not isinstance(report.error, MissingEvidence):
+        if request.attempt > _DELETE_RETRIES and not _has_error(report, MissingEvidence):
             logger.warning("The delete handler failed and will not be retried: %s", report.why)
             return None
         again = self.after_failed_check(request, request.attempt, now, rng)
@@ -100,7 +101,7 @@ class RetryPolicy:
     def is_final(self, request: Request, report: Report, now: float) -> bool:
         """Return whether a reconcile's failure is permanent, or its last attempt."""
         # Finalizers are retried forever, or the object could never be deleted.
-        if report.finalizing or isinstance(report.error, NotSynced | OutcomeUnknown):
+        if report.finalizing or _has_error(report, NotSynced | OutcomeUnknown):
             return False
         if report.is_invalid or is_permanent(report.error):
             return True
@@ -127,6 +128,8 @@ class RetryPolicy:
             delay = self.retry.delay(failures, rng.random())
         elif report.result is not None and report.result.ok and report.result.requeue_after is not None:
             delay = min(delay, self.retry.delay(failures, rng.random()))  # the handler assumed that its patch is stored
+        elif report.requeue_after is None and _needs_backoff(report):
+            delay = max(delay, self.retry.delay(failures, rng.random()))
         again = _request(request, now + delay, Trigger.RETRY)
         again.attempt = failures if is_throttled(report) else failures + 1
         # Only one event may cut a backoff short. A requested delay does not renew that allowance.
@@ -181,9 +184,16 @@ def is_free_retry(request: Request, report: Report) -> bool:
 
 
 def _is_free_conflict(request: Request, report: Report) -> bool:
-    if not isinstance(report.error, ApiError) or report.error.status != 409 or isinstance(report.error, AlreadyOwned):
-        return False
-    return request.conflicts < _FREE_CONFLICTS
+    errors = errors_in(report.error)
+    return bool(errors) and all(map(_is_conflict, errors)) and request.conflicts < _FREE_CONFLICTS
+
+
+def _is_conflict(error: BaseException) -> bool:
+    return isinstance(error, ApiError) and error.status == 409 and not isinstance(error, AlreadyOwned)
+
+
+def _has_error(report: Report, classes: type | types.UnionType) -> bool:
+    return any(isinstance(error, classes) for error in errors_in(report.error))
 
 
 def _after_conflict(request: Request, report: Report, now: float, rng: random.Random) -> Request | None:
@@ -195,26 +205,39 @@ def _after_conflict(request: Request, report: Report, now: float, rng: random.Ra
     return again
 
 
-def _requests_delay(report: Report) -> bool:
-    error = report.error
+def _has_delay(error: BaseException) -> bool:
     if isinstance(error, ApiError) and error.retry_after is not None:
         return True
+    return is_temporary(error) and getattr(error, "delay", None) is not None
+
+
+def _needs_backoff(report: Report) -> bool:
+    """Return whether a reconcile has an error that would be retried with backoff if it were the only one."""
+    return not all(_has_delay(error) or is_permanent(error) for error in errors_in(report.error))
+
+
+def _requests_delay(report: Report) -> bool:
     is_timed_failure = report.result is not None and not report.result.ok and report.requeue_after is not None
-    return is_timed_failure or (is_temporary(error) and getattr(error, "delay", None) is not None)
+    return is_timed_failure or any(map(_has_delay, errors_in(report.error)))
 
 
 def _requested_delay(report: Report, rng: random.Random | None) -> float | None:
-    """Return the delay in seconds that the handler or a Retry-After header requested, if any. `rng` adds jitter."""
+    """Return the longest delay that the handler or a Retry-After header requested, if any. `rng` adds jitter."""
     if report.result is not None and report.result.requeue_after is not None:
         return report.result.requeue_after
-    delay = getattr(report.error, "delay", None) if is_temporary(report.error) else None
+    delays = [_delay_of(error, rng) for error in errors_in(report.error)]
+    return max((delay for delay in delays if delay is not None), default=None)
+
+
+def _delay_of(error: BaseException, rng: random.Random | None) -> float | None:
+    delay = getattr(error, "delay", None) if is_temporary(error) else None
     if delay is not None:
         try:
             return seconds(delay, "the delay of a TemporaryError")
-        except (TypeError, ValueError) as error:
-            logger.error("%s; using the retry policy's delay", error)
-    if isinstance(report.error, ApiError) and report.error.retry_after is not None:
-        return max(0.0, float(report.error.retry_after)) * (1 + 0.1 * rng.random() if rng else 1)
+        except (TypeError, ValueError) as problem:
+            logger.error("%s; using the retry policy's delay", problem)
+    if isinstance(error, ApiError) and error.retry_after is not None:
+        return max(0.0, float(error.retry_after)) * (1 + 0.1 * rng.random() if rng else 1)
     return None
 
 

@@ -32,7 +32,7 @@ from opkit._runtime.webhooks.arguments import AdmissionSource
 from opkit._runtime.webhooks.mistakes import find_mistake
 from opkit._runtime.webhooks.redaction import redacted_traceback
 from opkit._runtime.writer.writer import Writer
-from opkit.errors import Denied
+from opkit.errors import Denied, errors_in
 
 logger = logging.getLogger("opkit.webhooks")
 
@@ -130,6 +130,7 @@ class WebhookHost:
         if await deletion.only_advances_deletion(request, kopf, cluster):
             return admission.allowed([])
         source = None
+        objects = [request.get("object"), request.get("oldObject")]
         try:
             async with asyncio.timeout(limit) as deadline:
                 parts = await self.wait_until_ready()
@@ -139,9 +140,15 @@ class WebhookHost:
                 source = AdmissionSource(webhook, own, parts.settings, parts.cluster, parts.writer, parts.defaults)
                 try:
                     operations = await admission.admit(webhook, source, parts.invoker)
-                except Denied as error:
+                except (Denied, ExceptionGroup) as error:
+                    denials = [member for member in errors_in(error) if isinstance(member, Denied)]
+                    if not denials:
+                        raise
+                    # Another task's failure does not lift a denial, even with on_failure="ignore".
+                    if isinstance(error, ExceptionGroup) and (others := error.split(Denied)[1]):
+                        self._report(webhook, objects, others, None)
                     _tracing.note_outcome("denied")
-                    response = admission.denied(error, source)
+                    response = admission.denied(denials[0], source)
                 else:
                     if webhook.kind == "mutate" and (mistake := await find_mistake(source, operations)):
                         self.on_mistake(mistake)
@@ -152,7 +159,6 @@ class WebhookHost:
                     response = admission.allowed(operations)
         except (Exception, SystemExit, asyncio.CancelledError) as error:
             _raise_if_cancelled(error)
-            objects = [request.get("object"), request.get("oldObject")]
             code, message = self._report(webhook, objects, error, limit if deadline.expired() else None)
             return admission.allowed([]) if webhook.on_failure == "ignore" else admission.rejected(code, message)
         return {**response, "warnings": source.warnings} if source.warnings else response

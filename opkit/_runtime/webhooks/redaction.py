@@ -13,6 +13,7 @@ from opkit._core.api.body import Raw, metadata
 from opkit._redaction.inputs import inserted_in, phrases_in_code, schema_messages
 from opkit._redaction.text import redact
 from opkit._redaction.values import REDACTED, leaves, without_values
+from opkit.errors import MAX_GROUP_ERRORS, errors_in
 
 _CALLER = "opkit._runtime.handlers.invoker"
 _MAX_MESSAGE = 1000
@@ -41,6 +42,9 @@ def redacted_message(error: BaseException, objects: Iterable[Raw | None]) -> str
 
 def redacted_traceback(error: BaseException, objects: Iterable[Raw | None]) -> str:
     """Return an exception's traceback from the first frame outside opkit, with a redacted message."""
+    if isinstance(error, BaseExceptionGroup):
+        objects = list(objects)
+        return "\n".join(redacted_traceback(member, objects) for member in errors_in(error)[:MAX_GROUP_ERRORS])
     frames = list(traceback.walk_tb(error.__traceback__))
     ours = [number for number, (frame, _) in enumerate(frames) if frame.f_globals.get("__name__", "").endswith(_CALLER)]
     lines = traceback.StackSummary.extract(iter(frames[ours[-1] + 1 :] if ours else frames)).format()
