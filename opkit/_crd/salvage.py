@@ -76,6 +76,9 @@ def _salvage(type_: Any, stored: dict[str, Any], opkit_fields: Collection[str]) 
         if len(omitted) == count:
             break
     model = partial_model(type_, kept)
+    if errors and all(len(error["loc"]) > 1 and error["loc"][0] in opkit_fields for error in errors):
+        # Only another writer's conditions fail, so no required field is waiting for its first write.
+        return Salvaged(model, _without(stored, removable), is_unwritten=False, omitted=omitted)
     others = stored.keys() - set(opkit_fields)
     # An undeclared key may still fill a field, through an alias or a validator.
     is_unwritten = others.isdisjoint(schema.get("properties", others)) and (

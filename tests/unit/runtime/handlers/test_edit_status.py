@@ -251,3 +251,33 @@ def test_a_class_that_cannot_be_used_is_reported_with_the_fix(stored, classes, m
     patch = opkit.Patch(stored={"status": stored})
     with pytest.raises(TypeError, match=message):
         list(map(patch.edit_status, classes))
+
+
+APPROVED = {"type": "Approved", "status": "True", "reason": "ByHand"}
+ODD_CONDITIONS = {
+    "no reason": {"type": "Approved", "status": "True"},
+    "only a type": {"type": "Approved"},
+    "no type": {"status": "True", "reason": "ByHand"},
+    "boolean": APPROVED | {"status": True},
+    "numbers": APPROVED | {"reason": 5, "lastTransitionTime": 1},
+    "generation": APPROVED | {"observedGeneration": "first"},
+}
+
+
+@pytest.mark.parametrize("theirs", ODD_CONDITIONS.values(), ids=ODD_CONDITIONS)
+def test_an_odd_condition_of_another_writer_blocks_no_edit(status_after, theirs):
+    def reconcile(patch, status: Status):
+        patch.edit_status(Status).version = f"16 beside {len(status.conditions)}"
+
+    expected = {"phase": "Pending", "version": "16 beside 1", "conditions": [theirs]}
+    assert status_after(reconcile, {"conditions": [theirs]}) == expected
+
+
+def test_a_condition_without_a_reason_stays_as_it_is_beside_a_new_one(status_after):
+    theirs = ODD_CONDITIONS["no reason"]
+
+    def reconcile(patch):
+        patch.edit_status(Status).conditions.append(opkit.Condition("Ready", "True", "Done"))
+
+    first, second = status_after(reconcile, {"conditions": [theirs]})["conditions"]
+    assert first == theirs and second["type"] == "Ready"
