@@ -4,6 +4,9 @@ import ast
 
 WIDTH = 100
 
+# Private base classes, and the public ones that stand for them.
+_PUBLIC_BASES = {"DumpableDict": "dict[str, Any]"}
+
 
 def declaration(node: ast.stmt, *, has_value: bool = True) -> str:
     """Return the signature of a function or constructor, the bases of a class, or the type of an attribute."""
@@ -25,7 +28,8 @@ def _class(node: ast.ClassDef) -> str:
     fields = [ast.unparse(member) for member in node.body if isinstance(member, ast.AnnAssign)]
     if public := [field for field in fields if not field.startswith("_")]:
         return _signature(node.name, public, "")
-    return f"class {node.name}({', '.join(map(ast.unparse, node.bases))})".removesuffix("()")
+    bases = [_PUBLIC_BASES.get(base, base) for base in map(ast.unparse, node.bases)]
+    return f"class {node.name}({', '.join(bases)})".removesuffix("()")
 
 
 def _function(node: ast.FunctionDef | ast.AsyncFunctionDef) -> str:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
 import copy
+import datetime
 import enum
 import functools
 import inspect
@@ -270,7 +272,7 @@ def body_of(value: Mapping[str, Any] | Object | LibraryObject) -> Mapping[str, A
 
 def as_json(value: Any, nulls: bool = False) -> Any:
     """
-    Copy a request payload, converting models, secrets, enums and subclasses of plain values to JSON.
+    Copy a request payload, converting models, secrets, enums, aware datetimes and subclasses of plain values to JSON.
 
     `nulls` keeps model fields that are `None`, which a merge patch needs in order to remove them. Models of
     the `kubernetes` client never keep them, because there `None` means unset.
@@ -294,6 +296,8 @@ def as_json(value: Any, nulls: bool = False) -> Any:
         return _plain(value)
     if isinstance(value, enum.Enum):
         return as_json(value.value, nulls=nulls)
+    if isinstance(value, datetime.datetime) and value.utcoffset() is not None:
+        return _timestamp(value)
     if is_built(value):
         return _built_body(value)
     if is_library_object(value):  # first, because newer `kubernetes` models are pydantic models too
@@ -325,6 +329,13 @@ def _plain(value: str | float) -> str | float:
     if isinstance(value, str):
         return str.__str__(value)
     return int.__int__(value) if isinstance(value, int) else float.__float__(value)
+
+
+def _timestamp(time: datetime.datetime) -> str:
+    """Return an aware datetime in RFC 3339. Built-in kinds store UTC, so any other zone would look like a change."""
+    with contextlib.suppress(OverflowError):  # near `datetime.min` or `datetime.max`
+        time = time.astimezone(datetime.UTC)
+    return time.isoformat().replace("+00:00", "Z")
 
 
 def _key(key: Any) -> Any:

@@ -10,7 +10,9 @@ import json
 import re
 from typing import Any
 
+from opkit._core.api.json_errors import error_for
 from opkit._core.api.placeholder import Placeholder
+from opkit._core.api.yaml_dumps import DumpableDict
 
 Raw = dict[str, Any]
 """A decoded JSON object. Treated as read-only everywhere inside opkit."""
@@ -33,15 +35,20 @@ LEAVES = frozenset({str, int, float, bool, type(None)})
 """The scalar types of JSON. Most values have one, and a set lookup is faster than `isinstance`."""
 
 
-_to_ascii = json.JSONEncoder(separators=(",", ":")).encode
+_to_ascii = json.JSONEncoder(separators=(",", ":"), allow_nan=False).encode
 _to_unicode = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False).encode
 
 
 def serialize(payload: Any) -> bytes:
     """
-    Encode an HTTP request body as JSON. Raises `TypeError` for a value that is not JSON, `ValueError` for a cycle.
+    Encode an HTTP request body as JSON.
+
+    Raises `Invalid` for NaN or infinity, `TypeError` for any other value that is not JSON, `ValueError` for a cycle.
     """
-    text = _to_ascii(payload)
+    try:
+        text = _to_ascii(payload)
+    except (TypeError, ValueError) as error:
+        raise (error_for(payload) or error) from None
     # The server reads an apply as YAML, which rejects the surrogate pairs that JSON uses to escape emoji.
     if "\\ud" in text:
         text = re.sub("[\x7f-\uffff]", lambda found: f"\\u{ord(found[0]):04x}", _to_unicode(payload))
@@ -98,7 +105,7 @@ def map_at(parent: Raw, key: str) -> Raw:
     return found if isinstance(found, dict) else found or {}
 
 
-class Meta(dict[str, Any]):
+class Meta(DumpableDict):
     """
     Represent an object's metadata as a dict with kopf-compatible shortcuts.
 
@@ -141,7 +148,7 @@ class _AbsentMeta(Placeholder, Meta):
     """Represent the metadata of a body that has none yet."""
 
 
-class Body(dict[str, Any]):
+class Body(DumpableDict):
     """
     Represent a Kubernetes object as a dict with kopf-compatible shortcuts.
 

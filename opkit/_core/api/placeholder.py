@@ -4,15 +4,16 @@ Provide an empty dict for an absent field such as `status`, which adds the field
 
 from __future__ import annotations
 
-import functools
 import weakref
 from typing import Any, Self
+
+from opkit._core.api.yaml_dumps import DumpableDict
 
 # All readers of one field get the same placeholder. It keeps its parent alive, so the parent's id is not reused.
 _PENDING: weakref.WeakValueDictionary[tuple[int, str], Placeholder] = weakref.WeakValueDictionary()
 
 
-class Placeholder(dict[str, Any]):
+class Placeholder(DumpableDict):
     """Act as an empty dict, and become a field of the parent when the first item is added."""
 
     _place: tuple[dict[str, Any], str] | None = None
@@ -22,7 +23,6 @@ class Placeholder(dict[str, Any]):
         """Return an empty dict that stands in for the absent `parent[key]` until it is written to."""
         found = _PENDING.get((id(parent), key))
         if not isinstance(found, cls) or found:
-            dump_as_dict(Placeholder)
             found = _PENDING[id(parent), key] = cls()
             found._place = parent, key
         return found
@@ -55,13 +55,3 @@ class Placeholder(dict[str, Any]):
     def __reduce__(self) -> tuple[Any, ...]:
         # A copy must not write to the original's parent.
         return dict, (dict(self),)
-
-
-@functools.cache
-def dump_as_dict(cls: type[dict[str, Any]]) -> None:
-    """Make PyYAML dump a subclass of dict as a plain map: it looks up the exact type."""
-    import yaml
-    from yaml.representer import Representer, SafeRepresenter
-
-    for dumper in (SafeRepresenter, Representer, yaml.SafeDumper, yaml.Dumper):
-        dumper.yaml_representers[cls] = dumper.yaml_representers[dict]

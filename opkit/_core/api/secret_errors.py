@@ -14,6 +14,7 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from opkit._core.api.yaml_dumps import dump_plainly
 from opkit.errors import ApiError
 
 _REDACTED = "<redacted>"
@@ -52,6 +53,10 @@ class SecretText(str):
     """Mark a string as the value of a pydantic secret, so that it is redacted from API errors for any resource."""
 
     __slots__ = ()
+
+    def __new__(cls, text: str) -> SecretText:
+        dump_plainly(cls)
+        return super().__new__(cls, text)
 
 
 def redact_marked(error: ApiError, payload: Any) -> None:

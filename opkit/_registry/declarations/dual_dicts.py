@@ -14,7 +14,8 @@ from collections.abc import Callable
 from typing import Any
 
 from opkit._core.api.body import Body, Meta, Raw, map_at
-from opkit._core.api.placeholder import Placeholder, dump_as_dict
+from opkit._core.api.placeholder import Placeholder
+from opkit._core.api.yaml_dumps import DumpableDict
 from opkit._core.config.defaults import DECLARATION
 from opkit._crd.objects import Object, as_json
 from opkit._crd.type_caches import cached_by_type
@@ -80,7 +81,7 @@ def _copy_changes(target: Raw, before: Raw, after: Raw) -> None:
             target[key] = value
 
 
-class _Dual(dict[str, Any]):
+class _Dual(DumpableDict):
     """Look up in a model the attributes that a dict lacks."""
 
     _link: _Link
@@ -118,7 +119,7 @@ class _Dual(dict[str, Any]):
 
     def __reduce_ex__(self, protocol: Any) -> tuple[Any, ...]:
         plain = next(base for base in type(self).__mro__ if not issubclass(base, _Dual | Placeholder))
-        return plain, (dict(self.items()),)
+        return dict if plain is DumpableDict else plain, (dict(self.items()),)
 
 
 class _DualPart(_Dual, Placeholder):
@@ -160,7 +161,6 @@ def _warn_of_hidden_fields(part: Any, parameter: DualParameter) -> None:
 
 
 def _linked(dual: _Dual, link: _Link, attribute: str = "") -> Any:
-    dump_as_dict(type(dual))
     dual._link = link
     dual._attribute = attribute
     return dual

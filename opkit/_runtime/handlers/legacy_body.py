@@ -6,7 +6,6 @@ import functools
 from typing import Any
 
 from opkit._core.api.body import Body, clone
-from opkit._core.api.placeholder import dump_as_dict
 from opkit._crd.objects import read_object, read_part
 from opkit._registry.declarations.dual_dicts import dual_body, dual_part
 from opkit._registry.declarations.external_calls import METHODS
@@ -20,7 +19,6 @@ class BodyAndExternal(Body):
     @classmethod
     def of_run(cls, run: Any) -> Body:
         """Return a handler call's body, with the methods of its `external`."""
-        dump_as_dict(cls)
         both = cls(run.body)
         vars(both).update({name: getattr(run.external, name) for name in METHODS})
         return both

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 import types
 from collections.abc import Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, ClassVar, Protocol, Self, TypeVar, cast
@@ -11,8 +10,8 @@ from opkit._core.api.body import Raw, clone, map_at
 from opkit._core.api.external_records import is_set, stored_id
 from opkit._core.api.patch_fields import Path, fields_of, value_at
 from opkit._core.api.patches import combined, merged, same
-from opkit._core.api.placeholder import dump_as_dict
 from opkit._core.api.watch import MetadataBody
+from opkit._core.api.yaml_dumps import DumpableDict
 from opkit._core.reconcile.external_fields import ExternalFields
 from opkit._core.safe_text import safe_repr
 from opkit._crd.objects import as_json, is_model
@@ -42,7 +41,7 @@ class _Dataclass(Protocol):
 _DictOrModel = Mapping[str, Any] | _PydanticModel | _Dataclass
 
 
-class PatchMeta(dict[str, Any]):
+class PatchMeta(DumpableDict):
     """
     Represent the metadata of a patch: a dict with kopf's `labels` and `annotations`, which are added on first write.
     """
@@ -64,7 +63,7 @@ class PatchMeta(dict[str, Any]):
         self["annotations"] = value
 
 
-class _StatusFields(dict[str, Any]):
+class _StatusFields(DumpableDict):
     """Hold the status of a patch, and record whether each field was set singly, or with others as from a dump."""
 
     updates: tuple[Raw, ...] = ()
@@ -86,7 +85,7 @@ class _StatusFields(dict[str, Any]):
         return self
 
 
-class Patch(dict[str, Any]):
+class Patch(DumpableDict):
     """
     Collect changes to the handled object, which opkit sends as a merge patch after the handler returns.
 
@@ -407,7 +406,6 @@ class Patch(dict[str, Any]):
     def metadata(self) -> PatchMeta:
         branch = self.get("metadata")
         if not isinstance(branch, PatchMeta):
-            dump_as_dict(PatchMeta)
             branch = self["metadata"] = PatchMeta(branch or {})
         return branch
 
@@ -417,8 +415,6 @@ class Patch(dict[str, Any]):
 def _new_branch(part: str, fields: Mapping[str, Any] = types.MappingProxyType({})) -> dict[str, Any]:
     if part != "status":
         return dict(fields)
-    if "yaml" in sys.modules:
-        dump_as_dict(_StatusFields)
     return _StatusFields(fields)
 
 

@@ -9,13 +9,14 @@ from typing import Any, Protocol, TypeVar, overload
 
 from opkit._core.api.body import Body
 from opkit._core.api.watch import Watch
+from opkit._core.api.yaml_dumps import DumpableDict
 from opkit._crd.library_objects import KubernetesModel
 from opkit._crd.objects import Object
 
 Typed = TypeVar("Typed", bound=Object | KubernetesModel)
 
 
-class Memo(dict[str, Any]):
+class Memo(DumpableDict):
     """
     Keep your own values in memory between reconciles. A memo is a dict whose keys are also attributes.
 

@@ -44,7 +44,9 @@ async def admit(webhook: AdmissionWebhook, source: AdmissionSource, invoker: Inv
         return []
     source.patch._finish_edit(source.raw)
     source.patch._follow_models()
-    return json_patch(source.raw, as_json(source.patch, nulls=True))
+    merge_patch = as_json(source.patch, nulls=True)
+    serialize(merge_patch)  # raises here, where the error can name the field
+    return json_patch(source.raw, merge_patch)
 
 
 def _meets_condition(webhook: AdmissionWebhook, source: AdmissionSource) -> bool:

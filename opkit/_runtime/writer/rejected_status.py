@@ -14,7 +14,7 @@ from opkit._core.api.body import Raw, serialize
 from opkit._core.api.patch_fields import Fields, Path, fields_of, patch_of
 from opkit._core.api.patches import would_change
 from opkit._runtime.writer.parse_errors import causes_of, is_parse_error
-from opkit.errors import ApiError
+from opkit.errors import ApiError, Invalid
 
 # Enough to find one invalid field among a thousand if the error does not name it.
 _MAX_REQUESTS = 20
@@ -35,13 +35,12 @@ async def store_valid_fields(
     `error` is the rejection of exactly these fields, if there was one.
     Raises `ApiError` if a request fails for another reason than its values.
     """
-    candidates = fields_of(patch)
-    changed = {
-        path: value for path, value in candidates if _is_json(value) and would_change(known, patch_of({path: value}))
-    }
+    sendable = {path: value for path, value in fields_of(patch) if _is_json(patch_of({path: value}))}
+    changed = {path: value for path, value in sendable.items() if would_change(known, patch_of({path: value}))}
     if not changed:
         return
-    waiting = [changed] if error is None else _next_attempts(changed, error)
+    # A patch that is not JSON was never sent, so its error says nothing about the other fields.
+    waiting = [changed] if error is None or not _is_json(patch) else _next_attempts(changed, error)
     for _ in range(_MAX_REQUESTS):
         if not waiting:
             return
@@ -69,7 +68,7 @@ def _next_attempts(fields: Fields, error: ApiError) -> list[Fields]:
 def _is_json(value: Any) -> bool:
     try:
         serialize(value)
-    except (TypeError, ValueError):
+    except (TypeError, ValueError, Invalid):
         return False
     return True
 

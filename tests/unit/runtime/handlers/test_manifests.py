@@ -90,7 +90,8 @@ WRITES = {
         ((1, (2,)), [1, [2]]),
         ({1: "a", None: "b", 2.5: "c"}, {"1": "a", "null": "b", "2.5": "c"}),
         ("\N{ROCKET} \\ud800", "\N{ROCKET} \\ud800"),
-        (datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC), TypeError),
+        (datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC), "2030-01-01T00:00:00Z"),
+        (datetime.datetime(2030, 1, 1), TypeError),
         ({1}, TypeError),
         ({(1,): 2}, TypeError),
         (float("nan"), opkit.Invalid),
@@ -111,8 +112,7 @@ def test_bodies_are_serialized_as_for_a_real_server(webapps, verb, value, expect
     op = webapps(reconcile)
     op.add("webapps", "shop")
     op.drain()
-    # An apply is read as YAML.
-    assert results == ["NaN" if (verb, expected) == ("apply", opkit.Invalid) else expected]
+    assert results == [expected]
 
 
 def test_emoji_are_not_escaped_because_an_apply_is_yaml():
