@@ -96,7 +96,7 @@ class Keeper:
         for named, cached in self._owners(child):
             if cached is None:
                 self._without_owner[uid] = metadata(named)["namespace"]
-            if changes := self._decide(child, named, cached)[1]:
+            if changes := self._decide(child, named, cached, is_cached=True)[1]:
                 proposed.append(changes)
         return [] if proposed == self._declined.get(uid) else proposed
 
@@ -107,12 +107,12 @@ class Keeper:
             if cached is None or self.is_in_shards(cached):
                 yield named, cached
 
-    def _decide(self, child: Raw, named: Raw, stored: Raw | None) -> tuple[Marks, Raw]:
+    def _decide(self, child: Raw, named: Raw, stored: Raw | None, *, is_cached: bool) -> tuple[Marks, Raw]:
         """Return a child's marks for one owner, and the changes that it needs."""
         # A restored child has the UID of an earlier object with that name.
         owner = {**named, "metadata": {**metadata(stored or presumed_owner(child)), **metadata(named)}}
         marks = read_marks(child, self.state.author.operator, owner, self.state.rules, self.selector.field_manager)
-        return marks, needed_changes(child, owner, marks, self.state)
+        return marks, needed_changes(child, owner, marks, self.state, is_cached=is_cached)
 
     async def _read_owner(self, named: Raw) -> Raw | None:
         """Read an unselected owner, whose labels show whether Argo CD would prune its released child."""
@@ -147,7 +147,7 @@ class Keeper:
     async def _patch(self, live: Raw) -> bool:
         """Patch a child that was just read, and return whether it needed that. Raises `ApiError`."""
         for owner, cached in self._owners(live):
-            marks, changes = self._decide(live, owner, cached or await self._read_owner(owner))
+            marks, changes = self._decide(live, owner, cached or await self._read_owner(owner), is_cached=False)
             is_release = "ownerReferences" in changes
             if not changes or not is_on_record(marks, self.state.author.operator):
                 if is_release and marks.provenance is None:

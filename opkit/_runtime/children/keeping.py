@@ -48,8 +48,8 @@ def is_on_record(marks: Marks, operator: str) -> bool:
     return marks.synced_for in (Relation.OWNER, Relation.PREDECESSOR) or (is_attached and marks.has_reference)
 
 
-def needed_changes(child: Raw, owner: Raw, marks: Marks, state: ChildrenState) -> Raw:
-    """Return the merge patch of a child's metadata, which is empty if it needs none."""
+def needed_changes(child: Raw, owner: Raw, marks: Marks, state: ChildrenState, *, is_cached: bool) -> Raw:
+    """Return the merge patch of a child's metadata, if it needs one. For a cached child, that is only a proposal."""
     changes = {}
     if marks.keep is not None and marks.has_reference and not is_deleting(child):
         changes = _releasing_changes(child, owner, marks, state.author.operator)
@@ -57,17 +57,18 @@ def needed_changes(child: Raw, owner: Raw, marks: Marks, state: ChildrenState) -
         return {}  # that installation may run a release that would undo a repair
     if is_set_by_user(marks.keep) and not is_deleting(child):
         remaining = changes.get("ownerReferences", references_of(child)) or ()
-        foreign = [other for other in remaining if not _may_be_written_by(state.author.operator, child, other)]
+        foreign = [other for other in remaining if not _is_written_by(state.author.operator, child, other)]
+        if is_cached and "managedFields" not in metadata(child):
+            foreign = []  # only the live child shows who has written them
         if len(foreign) < len(remaining):
             changes["ownerReferences"] = foreign or None
     return with_repairs(changes, child, owner, state.finalizers.stuck(child, owner))
 
 
-def _may_be_written_by(operator: str, child: Raw, reference: Raw) -> bool:
-    """Return whether only an operator has given a child an owner reference. A cached child does not show that."""
+def _is_written_by(operator: str, child: Raw, reference: Raw) -> bool:
+    """Return whether only an operator has given a child an owner reference."""
     managers = managers_of(child, owner_path(reference["uid"]))
-    is_ours = bool(managers) and all(manager.startswith(f"{operator}/") for manager in managers)
-    return is_ours or "managedFields" not in metadata(child)
+    return bool(managers) and all(manager.startswith(f"{operator}/") for manager in managers)
 
 
 def _releasing_changes(child: Raw, owner: Raw, marks: Marks, operator: str) -> Raw:

@@ -11,7 +11,7 @@ from tests.support.client import eventually, unique
 from tests.support.lagging_proxy import LaggingProxy
 
 from .collector import server_with_collector
-from .conftest import GROUP, Running, Things
+from .conftest import GROUP, MERGE, Running, Things
 from .installation import Site
 
 THINGS = (GROUP, "v1", "things")
@@ -180,6 +180,37 @@ def test_kept_children_survive_kubectl_prune_and_their_paused_owner(site, regist
     kubectl("patch", "configmap", "patched", "--type", "merge", "-p", release)
     kubectl("delete", "thing", "a", "--cascade=foreground")
     assert set(children()) == {"retained", "annotated", "patched"}
+
+
+@pytest.mark.rule("7.39")
+def test_a_kept_child_without_managed_fields_keeps_another_clients_owner(site, registry):
+    server, api = site
+    things = Things(api, unique("test"))
+    api.post("/api/v1/namespaces", {"metadata": {"name": things.namespace}}).ok(201)
+    path = f"/api/v1/namespaces/{things.namespace}/configmaps"
+
+    @opkit.reconcile(*THINGS, owns=["configmaps"], when=lambda spec: not spec.get("pause"), registry=registry)
+    async def reconcile(cluster):
+        await cluster.sync([config("child", "1")])
+
+    def patch(meta):
+        return api.patch(f"{path}/child", {"metadata": meta}, type=MERGE).ok(200)["metadata"]
+
+    def owners():
+        return api.get(f"{path}/child").ok(200)["metadata"].get("ownerReferences", [])
+
+    uid = api.post(path, config("other", "1")).ok(201)["metadata"]["uid"]
+    theirs = {"apiVersion": "v1", "kind": "ConfigMap", "name": "other", "uid": uid}
+    things.create("a")
+    with Running(registry, server.kubeconfig, None, [things.namespace]) as running:
+        eventually(lambda: running.watcher.ended("reconcile"))
+    things.patch("a", {"spec": {"pause": True}})
+    edit = {"ownerReferences": [*owners(), theirs], "annotations": {"opkit/keep": "true"}}
+    patch(edit)
+    assert "managedFields" not in patch({"managedFields": [{}]})
+    with Running(registry, server.kubeconfig, None, [things.namespace]):
+        eventually(lambda: len(owners()) < 2)
+    assert owners() == [theirs]
 
 
 @pytest.mark.rule("7.38")
