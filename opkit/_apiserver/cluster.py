@@ -359,7 +359,7 @@ class SimulatedCluster:
         """
         Execute a write request. As in the HTTP client, the body is serialized and Secret data is redacted from errors.
         """
-        data = serialize(sent.body)
+        data = serialize(sent.body, is_apply=verb == "apply")
 
         def receive(endpoint: Endpoint) -> _T:
             payloads.check_size(len(data))

@@ -7,12 +7,16 @@ Internally, a body is shared, read-only decoded JSON (`Raw`). Handlers get a pri
 from __future__ import annotations
 
 import json
+import logging
 import re
 from typing import Any
 
 from opkit._core.api.json_errors import error_for
 from opkit._core.api.placeholder import Placeholder
 from opkit._core.api.yaml_dumps import DumpableDict
+from opkit.errors import Invalid
+
+logger = logging.getLogger("opkit.objects")
 
 Raw = dict[str, Any]
 """A decoded JSON object. Treated as read-only everywhere inside opkit."""
@@ -39,16 +43,21 @@ _to_ascii = json.JSONEncoder(separators=(",", ":"), allow_nan=False).encode
 _to_unicode = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False).encode
 
 
-def serialize(payload: Any) -> bytes:
+def serialize(payload: Any, *, is_apply: bool = False) -> bytes:
     """
     Encode an HTTP request body as JSON.
 
     Raises `Invalid` for NaN or infinity, `TypeError` for any other value that is not JSON, `ValueError` for a cycle.
+    In an apply, which the server reads as YAML, NaN and infinity are strings, and get only a warning.
     """
     try:
         text = _to_ascii(payload)
     except (TypeError, ValueError) as error:
-        raise (error_for(payload) or error) from None
+        named = error_for(payload)
+        if not (is_apply and isinstance(named, Invalid)):
+            raise (named or error) from None
+        text = json.dumps(payload, separators=(",", ":"))
+        logger.warning("The API server reads a number as a string in %s", named.message)
     # The server reads an apply as YAML, which rejects the surrogate pairs that JSON uses to escape emoji.
     if "\\ud" in text:
         text = re.sub("[\x7f-\uffff]", lambda found: f"\\u{ord(found[0]):04x}", _to_unicode(payload))

@@ -112,7 +112,8 @@ def test_bodies_are_serialized_as_for_a_real_server(webapps, verb, value, expect
     op = webapps(reconcile)
     op.add("webapps", "shop")
     op.drain()
-    assert results == [expected]
+    # An apply is read as YAML.
+    assert results == ["NaN" if (verb, expected) == ("apply", opkit.Invalid) else expected]
 
 
 def test_emoji_are_not_escaped_because_an_apply_is_yaml():
