@@ -36,6 +36,8 @@ class Defaults:
     """Whether even the creator of an external resource must allow for its users in a namespace that it can't list."""
     limits_collector_wait: bool
     """Whether a finalizer that has long waited for the garbage collector creates its dependent anyway."""
+    overwrites_own_client: bool
+    """Whether `patch` may replace a list that the handler evidently changes in every call, with its own client."""
     annotated_bodies_are_dicts: bool
     """Whether a filter's parameter, or a handler's with a union, is a dict that also has its model's attributes."""
     generates_doubtful_crds: bool
@@ -61,6 +63,7 @@ UNDECLARED = Defaults(
     imports_without_mark=True,
     requires_complete_lists=False,
     limits_collector_wait=True,
+    overwrites_own_client=True,
     annotated_bodies_are_dicts=True,
     generates_doubtful_crds=True,
     search_reads_words=True,
@@ -80,6 +83,7 @@ NEWEST = Defaults(
     imports_without_mark=False,
     requires_complete_lists=True,
     limits_collector_wait=False,
+    overwrites_own_client=False,
     annotated_bodies_are_dicts=False,
     generates_doubtful_crds=False,
     search_reads_words=False,

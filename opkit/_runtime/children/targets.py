@@ -6,11 +6,11 @@ import contextlib
 import dataclasses
 import functools
 import math
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from typing import Any
 
 from opkit._client.transport.retries import own_conflict
-from opkit._core.api.body import Raw, metadata
+from opkit._core.api.body import Raw, identity, metadata
 from opkit._core.api.protocol import ClusterApi as Server
 from opkit._core.api.resource import Resource, ResourceSelector, checked_name
 from opkit._runtime.cache.progress import version_number
@@ -20,6 +20,9 @@ from opkit._runtime.writer import finalizer_list
 from opkit._runtime.writer.own_writes import OwnWrite
 from opkit._runtime.writer.writer import Writer
 from opkit.errors import ApiError, NotFound
+
+# A handler may poll its own object for a long time.
+_MAX_READS = 100
 
 
 @dataclasses.dataclass(eq=False, slots=True)
@@ -35,6 +38,15 @@ class HandledObject:
     cleanup_record: finalizer_list.CleanupRecord
     own_writes: Sequence[OwnWrite]
     collector_wait: CollectorWait | None = None
+    reads: list[Raw] = dataclasses.field(default_factory=list)
+    """The states of the object that the handler has read, on which a list in its patch may be based."""
+
+    def note_read(self, found: Iterable[Raw]) -> None:
+        """Remember the handled object if it is among those that the handler has read."""
+        for raw in found:
+            is_new = identity(raw) == self.uid and raw not in self.reads[-1:]
+            if is_new and len(self.reads) < _MAX_READS:
+                self.reads.append(raw)
 
     def named(self, resource: Resource, name: str, namespace: str | None) -> Raw | None:
         """

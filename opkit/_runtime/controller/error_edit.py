@@ -123,8 +123,7 @@ class ErrorEdit:
     def __call__(self, before: list[Raw]) -> list[Raw]:
         after = before
         if self._listed is not None:
-            self._baseline.check({"status": {"conditions": self._listed}}, {"status": {"conditions": before}})
-            after = self._listed
+            after = self._baseline.list_to_store(("status", "conditions"), self._listed, before)
         if self._changes is not None:
             after = applied(self._changes, after)
         for type_ in self._tracker.group.by_type:

@@ -15,6 +15,7 @@ from opkit._core.api.body import Raw, identity
 from opkit._core.api.conditions import applied, are_changed, without_changes
 from opkit._core.api.health import HEALTH_CONDITIONS
 from opkit._core.api.resource import Resource, TrackedResource
+from opkit._core.config.defaults import DefaultsInEffect
 from opkit._core.reconcile.report import Outcome, Report, Subject
 from opkit._runtime.controller.error_edit import ErrorEdit, edit_for
 from opkit._runtime.controller.error_tracker import ErrorTracker
@@ -27,10 +28,21 @@ from opkit._runtime.scheduling.throttle import Throttle
 from opkit._runtime.writer.baseline import Baseline, StalePatch
 from opkit._runtime.writer.patch_sender import UNSENDABLE, ConditionsEdit, PatchSender
 from opkit._runtime.writer.rejected_status import is_about_values
+from opkit._runtime.writer.repeated_conflicts import CallConflicts, RepeatedConflicts
 from opkit._runtime.writer.unsent import UnsentPatch, UnsentPatches
 from opkit._runtime.writer.writer import ObjectGone, Writer
 from opkit._workqueue.requests import Request
-from opkit.errors import ApiError, Invalid, NotFound, describe, is_not_leading, is_permanent, is_temporary, shortened
+from opkit.errors import (
+    ApiError,
+    Invalid,
+    NotFound,
+    describe,
+    errors_in,
+    is_not_leading,
+    is_permanent,
+    is_temporary,
+    shortened,
+)
 
 logger = logging.getLogger("opkit.objects")
 
@@ -54,6 +66,7 @@ class Results:
         errors: ErrorTracker | None = None,
         unsent: UnsentPatches | None = None,
         throttle: Throttle | None = None,
+        defaults: DefaultsInEffect | None = None,
     ) -> None:
         """
         Create the result processor. Without `failures`, failed reconciles are logged but no Kubernetes Events are
@@ -70,6 +83,7 @@ class Results:
         self._errors = errors
         self._throttle = throttle
         self._unsent = unsent or UnsentPatches(writer)
+        self._conflicts = RepeatedConflicts(defaults or DefaultsInEffect())
         self.last_run: dict[str, float] = {}
         """The time when each object's last reconcile ended, by UID."""
         self.failing: dict[str, str] = {}
@@ -100,6 +114,9 @@ class Results:
             written_by = (self._controller, identity(run.raw))
             patch = made.get("patch", {})
             baseline = _new_baseline(subject, patch) if "patch" in made else Baseline(subject.body, run.own_writes)
+            if reads := made.get("own_reads"):
+                baseline.reads = [*reads, *(response for _, response in run.own_writes)]
+                baseline.unseen_parts = _unseen_parts(run)
             self._unsent.add(
                 UnsentPatch(
                     subject, baseline, patch, conditions, written_by, self._manager, is_incomplete=baseline.is_partial
@@ -159,7 +176,7 @@ class Results:
         report.patch = report.conditions = None
         status: dict[str, Any] = {}
         is_rejected = False
-        baseline = self._baseline(subject, patch)
+        baseline = self._baseline(report, subject, patch)
 
         async def send_rest() -> None:
             nonlocal status
@@ -184,16 +201,20 @@ class Results:
             else:
                 self._warn_of_drop(subject, lost)
 
+        conflicts = baseline.conflicts
         await self._write(report, send_rest())
         outcome = report.outcome
-        if await self._write(report, send_status(status)):
-            return
-        if is_rejected and status and await self._write(report, send_status({})):
-            return
+        is_stored = await self._write(report, send_status(status))
+        if not is_stored and is_rejected and status:
+            is_stored = await self._write(report, send_status({}))
         # The handler's conditions may be what the server rejects, so send the error alone.
-        if edit.drop_changes() or status or report.outcome is not outcome or baseline.version is not None:
+        if not is_stored and (
+            edit.drop_changes() or status or report.outcome is not outcome or baseline.version is not None
+        ):
             baseline = Baseline(baseline.newest(), is_partial=True)  # without the handler's resource version
             await self._write(report, send_status({}))
+        if conflicts is not None:
+            conflicts.note_written(self._writer.newest(subject.resource, subject.body))
 
     async def _write(self, report: Report, sending: Awaitable[None]) -> bool:
         """
@@ -219,11 +240,13 @@ class Results:
         except UNSENDABLE as error:
             if report.outcome is not Outcome.FAILURE:
                 report.fail(f"the patch can't be sent: {describe(error)}", error)
+            else:
+                self.warn(report, "The patch of the failed reconcile can't be sent: %s", describe(error))
             return False
         return True
 
     async def send_now(self, report: Report) -> None:
-        """Send a finalizer's patch. A failure must not block the deletion, so only a conflict fails the call."""
+        """Send a finalizer's patch. A failure must not block the deletion, so only a new conflict fails the call."""
         kept = self._unsent.of(report.subject) if report.subject is not None else None
         has_written = kept is not None and bool(kept.baseline.own_writes)
         try:
@@ -233,6 +256,8 @@ class Results:
             # A handler's own write outdates the resource version that it has received, in every call.
             if kept is not None and not (has_written and kept.baseline.version is not None):
                 conflict = None if self._unsent.follows_another(kept) else kept.baseline.conflict
+            if conflict is not None and kept is not None and kept.baseline.conflicts is not None:
+                conflict = None if any(map(kept.baseline.conflicts.is_hopeless, conflict.paths)) else conflict
             if conflict is not None and report.outcome is Outcome.SUCCESS:
                 report.fail(f"the patch failed: {conflict}", conflict)
             else:
@@ -253,13 +278,19 @@ class Results:
         if conditions is not None:
             _check_status(patch)
         edit = functools.partial(applied, conditions) if conditions is not None else None
-        baseline = self._baseline(subject, patch)
+        baseline = self._baseline(report, subject, patch)
         baseline.live = live
         self._warn_of_drop(subject, await self._send(subject, baseline, patch, edit))
 
-    def _baseline(self, subject: Subject, patch: dict[str, Any]) -> Baseline:
-        kept = self._unsent.of(subject)
-        return _new_baseline(subject, patch) if kept is None else kept.baseline
+    def _baseline(self, report: Report, subject: Subject, patch: dict[str, Any]) -> Baseline:
+        if (kept := self._unsent.of(subject)) is None:
+            return _new_baseline(subject, patch)
+        if kept.baseline.conflicts is None:
+            now = self._now()
+            kept.baseline.conflicts = CallConflicts(
+                self._conflicts, subject, report.handler, now - report.duration, now
+            )
+        return kept.baseline
 
     def _warn_of_drop(self, subject: Subject, lost: list[str]) -> None:
         if lost and not self._has_warned_of_drop:
@@ -328,8 +359,10 @@ class Results:
                 report.handler,
             )
 
-    def forget(self, uid: str) -> None:
-        """Forget a deleted object's last reconcile time and error."""
+    def forget(self, uid: str, *, may_return: bool = False) -> None:
+        """Forget an object's last reconcile time and error. With `may_return`, it is not deleted, but evicted."""
+        if not may_return:
+            self._conflicts.forget(uid)
         self.last_run.pop(uid, None)
         self.clear_failure(uid)
         if self._errors is not None:
@@ -362,9 +395,7 @@ class Results:
             expected = (
                 report.by_runtime
                 or report.error is None
-                or is_temporary(report.error)
-                or isinstance(report.error, ApiError)
-                or is_permanent(report.error)
+                or all(map(_is_expected, errors_in(report.error)))
                 or (report.is_invalid and report.error.__cause__ is None)
             )
             logger.log(
@@ -378,10 +409,24 @@ class Results:
             )
 
 
+def _is_expected(error: BaseException) -> bool:
+    return is_temporary(error) or is_permanent(error) or isinstance(error, ApiError)
+
+
 def _new_baseline(subject: Subject, patch: dict[str, Any]) -> Baseline:
     if isinstance(patch, Patch):
         return Baseline(subject.body, patch._own_writes, patch._unedited_fields, is_partial=patch._lacks_edits)
     return Baseline(subject.body)
+
+
+def _unseen_parts(run: Run) -> list[str]:
+    """Return the top-level fields of the object that a finished handler call has not been given in any form."""
+    made = run.__dict__  # holds only the arguments that the handler used
+    has_status_model = "patch" in made and run.patch._edit is not None
+    if has_status_model or run.handler.typed or "body" in made or "secondary" in made:
+        return []
+    arguments = {"spec": ["spec"], "status": ["status", "conditions"], "metadata": ["meta"]}
+    return [part for part, names in arguments.items() if made.keys().isdisjoint(names)]
 
 
 def _check_status(patch: dict[str, Any]) -> None:

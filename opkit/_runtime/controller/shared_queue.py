@@ -142,5 +142,5 @@ class WorkerReader(UncachedReader):
         """Drop all local state of an object, because another shared-queue worker may reconcile it next."""
         uid = identity(raw)
         self._selector.store.evict([uid])
-        self._results.forget(uid)
+        self._results.forget(uid, may_return=True)
         self._tracker.forget(uid, reference(raw))

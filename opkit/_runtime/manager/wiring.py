@@ -317,6 +317,7 @@ class Wiring:
             errors=errors,
             unsent=kind.unsent,
             throttle=throttle,
+            defaults=runtime.defaults,
         )
         secondaries = Secondaries(
             plan,

@@ -1,8 +1,8 @@
 """
 Decide whether a handler's patch would undo a change that its run did not see (rule 7.34).
 
-A merge patch replaces a list as a whole, and a model brings fields that the handler has not edited. Both are right only
-while those fields are as the run knew them.
+A merge patch replaces a list as a whole, and a model brings fields that the handler has not edited. Both can undo
+another client's change of those fields.
 """
 
 from __future__ import annotations
@@ -12,11 +12,14 @@ from collections.abc import Callable, Collection, Sequence
 from typing import Any
 
 from opkit._core.api.body import Raw, metadata, without_nulls
-from opkit._core.api.patch_fields import Path, dotted, fields_of, value_at, without
+from opkit._core.api.patch_fields import Path, dotted, fields_of, patch_of, value_at, without
 from opkit._core.api.patches import same
 from opkit._core.api.watch import MetadataBody
 from opkit._crd.objects import as_json
+from opkit._runtime.cache.progress import version_number
+from opkit._runtime.writer.list_edits import Items, ListEdits, as_items
 from opkit._runtime.writer.own_writes import OwnWrite, as_known
+from opkit._runtime.writer.repeated_conflicts import OTHER_CLIENT_REMEDY, OWN_CLIENT_REMEDY, CallConflicts
 from opkit._runtime.writer.writer import newest_of
 from opkit.errors import Conflict
 
@@ -31,10 +34,18 @@ class StalePatch(Conflict):
     """The changed fields. There are none if the resource version in the patch is outdated."""
 
     @classmethod
-    def of_fields(cls, paths: Collection[Path]) -> StalePatch:
-        error = cls(f"another client has changed {', '.join(map(dotted, paths))} since this run read the object")
+    def of_fields(cls, paths: Collection[Path], advice: str = "") -> StalePatch:
+        fields = ", ".join(map(dotted, paths))
+        error = cls(f"another client has changed {fields} since this run read the object{advice}")
         error.paths = paths
         return error
+
+    @classmethod
+    def of_repeated(cls, paths: Collection[Path], managers: Collection[str]) -> StalePatch:
+        """Return the error for lists that conflict in every call, with the other field managers that own them."""
+        names = f" (field manager {', '.join(map(repr, sorted(managers)))})" if managers else ""
+        remedy = f"if that is the handler's own client, {OWN_CLIENT_REMEDY}; otherwise, {OTHER_CLIENT_REMEDY}"
+        return cls.of_fields(paths, f", as in the runs before{names}; {remedy}")
 
     @classmethod
     def of_version(cls) -> StalePatch:
@@ -57,6 +68,16 @@ class Baseline:
     """Whether some of the patch was not stored."""
     conflict: StalePatch | None = None
     """The conflict that requires another call of the handler."""
+    reads: Sequence[Raw] = ()
+    """The states of the object that the handler has got in responses, if it has read the object at all."""
+    unseen_parts: Collection[str] = ()
+    """The top-level fields of `received` that the handler has not been given, and so can't have built a list from."""
+    conflicts: CallConflicts | None = None
+    """What resolves a conflict that repeats in every call."""
+    checked: Raw | None = None
+    """The last state of the object for which `check` has failed."""
+    _replacements: dict[Path, tuple[ListEdits, list[Any]]] = dataclasses.field(default_factory=dict)
+    """The conflicts that `replacement` has resolved, each with the list that it has returned."""
 
     def prepare(self, patch: Raw) -> Raw:
         """Return a handler's patch as JSON, and move its resource version to `version`."""
@@ -96,10 +117,68 @@ class Baseline:
             return
         if isinstance(self.received, MetadataBody):  # the rest of the patch was not based on this body
             patch = {key: value for key, value in patch.items() if key == "metadata"}
+        stale: list[Path] = []
         if changed := changed_fields(patch, self.known(), current):
             unedited = self.unedited()
-            if stale := [path for path in changed if path in unedited or replaces_list(path, patch, current)]:
-                raise StalePatch.of_fields(stale)
+            stale = [path for path in changed if path in unedited or self._undoes_change(path, patch, current)]
+        for path, (edits, items) in self._replacements.items():
+            if value_at(patch, path) is items:  # it is right for one state, whatever the run knew
+                stale = [other for other in stale if other != path]
+                if not any(_are_equal(value_at(current, path), expected) for expected in (edits.current, items)):
+                    stale.append(path)
+        if stale:
+            self.checked = current
+            raise StalePatch.of_fields(stale)
+
+    def _undoes_change(self, path: Path, patch: Raw, current: Raw) -> bool:
+        return replaces_list(path, patch, current) and not self.keeps_changes(path, value_at(patch, path), current)
+
+    def keeps_changes(self, path: Path, value: Any, current: Raw) -> bool:
+        """Return whether a value is a list that undoes no other client's change in the object `current`."""
+        if (edits := self._edits(path, value, current)) is None:
+            return False
+        return edits.undoes_nothing() or dataclasses.replace(edits, known=self._source(path, edits)).undoes_nothing()
+
+    def _edits(self, path: Path, value: Any, current: Raw) -> ListEdits | None:
+        """Return both edits of a list, or `None` if the field is not always a list."""
+        known = as_items(value_at(self.known(), path))
+        stored = as_items(value_at(current, path))
+        wanted = as_items(value)
+        return None if known is None or stored is None or wanted is None else ListEdits(known, stored, wanted)
+
+    def _source(self, path: Path, edits: ListEdits) -> Items:
+        """Return the oldest list that the handler has seen and may have built its own from."""
+        responses = [raw for raw in self.reads if raw.get("apiVersion") == self.received.get("apiVersion")]
+        responses.sort(key=lambda raw: version_number(raw) or 0)
+        seen = [as_items(value_at(raw, path)) or [] for raw in responses]
+        source = seen[0] if seen and path[0] in self.unseen_parts else edits.known
+        for items in seen:
+            if ListEdits(source, items, edits.wanted).follows_current():
+                source = items
+        return source
+
+    def replacement(self, path: Path, value: Any, current: Raw) -> list[Any] | None:
+        """Return what to store for a list that `check` has rejected, or `None` if the handler must be called again."""
+        if self.conflicts is None or (edits := self._edits(path, value, current)) is None:
+            return None
+        if (earlier := self._replacements.get(path)) is not None:  # `value` may be the replacement for an older state
+            edits = dataclasses.replace(earlier[0], current=edits.current)
+        if (items := self.conflicts.resolve(path, edits)) is None:
+            return None
+        self._replacements[path] = (edits, list(items))
+        return self._replacements[path][1]
+
+    def list_to_store(self, path: Path, wanted: list[Any], stored: list[Any]) -> list[Any]:
+        """Return the handler's list or its replacement, for a list that is sent apart. Raises `StalePatch`."""
+        current = patch_of({path: stored})
+        try:
+            self.check(patch_of({path: wanted}), current)
+        except StalePatch:
+            items = None if path in self.unedited() else self.replacement(path, wanted, current)
+            if items is None:
+                raise
+            return items
+        return wanted
 
 
 def changed_fields(patch: Raw, known: Raw, current: Raw) -> list[Path]:

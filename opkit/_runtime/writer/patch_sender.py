@@ -7,20 +7,24 @@ Once something is left out, so is whatever would announce success.
 
 from __future__ import annotations
 
+import contextlib
 import functools
+import itertools
 import logging
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import Any
 
 from opkit._core.api import health
 from opkit._core.api.body import Raw, metadata, reference, without_nulls
 from opkit._core.api.conditions import stored
-from opkit._core.api.patch_fields import without
-from opkit._core.api.protocol import PatchType
+from opkit._core.api.patch_fields import Path, fields_of, patch_of, without
+from opkit._core.api.protocol import PatchType, is_optional_request
 from opkit._core.api.resource import Resource
+from opkit._kubemodel.field_sets import path_of
 from opkit._runtime.cache.store import WrittenBy
 from opkit._runtime.writer.baseline import Baseline, StalePatch, without_stale
 from opkit._runtime.writer.delivery import Delivery
+from opkit._runtime.writer.field_managers import managers_of
 from opkit._runtime.writer.partial_status import conditions_without_success, without_success
 from opkit._runtime.writer.rejected_status import is_about_values, store_valid_fields
 from opkit._runtime.writer.writer import Writer, newest_of, version_of
@@ -62,6 +66,7 @@ class PatchSender:
         self._writer = writer
         self._resource = resource
         self._baseline = baseline
+        self._manager = manager
         self._on_error = on_error
         self._defers_conditions = defers_conditions
         self._observed_generation = observed_generation
@@ -133,7 +138,7 @@ class PatchSender:
     ) -> list[str]:
         """Send a patch without the fields that turn out to be stale, and return the fields that the server dropped."""
         baseline = self._baseline
-        while True:
+        for attempt in itertools.count(1):
             if baseline.is_partial:
                 patch = without_success(patch, baseline.known())
             try:
@@ -143,12 +148,43 @@ class PatchSender:
             except StalePatch as error:
                 if not error.paths:
                     raise
-                patch = without(patch, error.paths)
                 unedited = baseline.unedited()
-                if lists := [path for path in error.paths if path not in unedited]:
+                lists = [path for path in error.paths if path not in unedited]
+                replacements = self._replacements(patch, lists) if attempt <= _TRIES else {}
+                patch = patch_of(dict(fields_of(without(patch, error.paths))) | replacements)
+                if lists := [path for path in lists if path not in replacements]:
                     patch = without_stale(patch, lists)
-                    self._note_failure(StalePatch.of_fields(lists))
+                    self._note_failure(await self._conflict(lists))
                     conditions = None if self._defers_conditions else conditions
+        raise AssertionError("unreachable: the loop over the stale fields is endless")
+
+    def _replacements(self, patch: Raw, lists: Collection[Path]) -> dict[Path, Any]:
+        """Return what to store for those stale lists of a patch whose conflict has repeated too often."""
+        baseline = self._baseline
+        current = baseline.checked
+        assert current is not None
+        replacements = {}
+        for path, value in fields_of(patch):
+            if path in lists and (items := baseline.replacement(path, value, current)) is not None:
+                replacements[path] = items
+        if replacements:
+            baseline.live = newest_of(baseline.newest(), current)  # the cache may be older
+        return replacements
+
+    async def _conflict(self, lists: Collection[Path]) -> StalePatch:
+        """Return the error for stale lists. If it is not the first, it names the other writers and the remedy."""
+        conflicts = self._baseline.conflicts
+        if conflicts is None or not any(map(conflicts.is_repeated, lists)):
+            return StalePatch.of_fields(lists)
+        managers: set[str] = set()
+        token = is_optional_request.set(True)
+        try:
+            with contextlib.suppress(ApiError):  # the cache omits `managedFields`
+                live = await self._writer.get_live(self._resource, self._baseline.received)
+                managers = {name for path in lists for name in managers_of(live, path_of(*path))}
+        finally:
+            is_optional_request.reset(token)
+        return StalePatch.of_repeated(lists, managers - {self._manager})
 
     async def _send_fields(self, patch: Raw) -> list[str]:
         delivery = Delivery(self._writer, self._resource, self._request)

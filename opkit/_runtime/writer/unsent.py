@@ -15,7 +15,7 @@ from typing import Any
 from opkit._client.transport.retries import is_transient
 from opkit._core.api.body import Raw, identity
 from opkit._core.api.conditions import Conditions, applied, stored
-from opkit._core.api.patch_fields import Path, dotted, without
+from opkit._core.api.patch_fields import Path, dotted, fields_of, patch_of, value_at, without
 from opkit._core.api.patches import merged, same, would_change
 from opkit._core.api.resource import Resource
 from opkit._core.reconcile.report import Subject
@@ -57,8 +57,11 @@ class UnsentPatch:
             return {}, [_VERSION]
         known = baseline.known() if baseline.version is None else current
         missing, newer = _split(patch, known, current)
+        harmless = {path: value_at(patch, path) for path in newer}
+        harmless = {path: value for path, value in harmless.items() if baseline.keeps_changes(path, value, current)}
+        missing = patch_of(dict(fields_of(missing)) | harmless)
         unedited = baseline.unedited() if newer else ()
-        newer = [path for path in newer if path not in unedited]
+        newer = [path for path in newer if path not in unedited and path not in harmless]
         # A label or an annotation stands alone, but the fields of a spec belong together.
         missing = without_stale(missing, [path for path in newer if path[:2] not in _INDEPENDENT])
         conditions = self._conditions(stored(known) or [], stored(current) or [])

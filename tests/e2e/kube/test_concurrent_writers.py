@@ -16,9 +16,21 @@ pytestmark = [pytest.mark.rule("7.34"), pytest.mark.full]
 ROUNDS = 200
 
 
-def gateway(entry, started):
+@pytest.fixture(params=[None, "0.4"])
+def new_registry(request):
+    """Return a function that creates a registry, with the older or the newer defaults."""
+
+    def new_registry():
+        registry = opkit.Registry()
+        if request.param:
+            opkit.use_defaults(request.param, registry)
+        return registry
+
+    return new_registry
+
+
+def gateway(registry, entry, started):
     """Return a registry whose handler appends an entry, once the other operator has read the same list."""
-    registry = opkit.Registry()
 
     @opkit.reconcile(f"things.v1.{GROUP}", registry=registry)
     async def attach(name, spec, status, patch):
@@ -33,10 +45,13 @@ def gateway(entry, started):
     return registry
 
 
-def test_two_operators_append_to_one_status_list(things, running):
+def test_two_operators_append_to_one_status_list(things, running, new_registry):
     started = {}
     things.create("route", {"round": 0})
-    with running(gateway("a", started)) as first, running(gateway("b", started)) as second:
+    with (
+        running(gateway(new_registry(), "a", started)) as first,
+        running(gateway(new_registry(), "b", started)) as second,
+    ):
         for number in range(ROUNDS):
             things.patch("route", {"spec": {"round": number}})
             expected = sorted(f"{entry}-{done}" for entry in "ab" for done in range(number + 1))
@@ -49,7 +64,8 @@ def parents_of(route):
     return route.get("status", {}).get("parents", [])
 
 
-def test_a_user_edits_the_image_during_each_run(api, namespace, registry, running):
+def test_a_user_edits_the_image_during_each_run(api, namespace, new_registry, running):
+    registry = new_registry()
     waiting_runs = queue.Queue()
     revisions = set()
 
@@ -83,6 +99,24 @@ def test_a_user_edits_the_image_during_each_run(api, namespace, registry, runnin
             env = [{"name": "REVISION", "value": str(number)}]
             eventually(lambda env=env: container().get("env") == env, 30)
             assert container()["image"] == f"web:{number}"
+
+
+@pytest.mark.rule("7.40")
+def test_a_repeated_conflict_names_the_field_manager_and_then_ends(things, new_registry, running):
+    registry = new_registry()
+    beats = []
+
+    @opkit.reconcile(f"things.v1.{GROUP}", registry=registry)
+    def attach(name, status, patch):
+        beats.append(f"beat-{len(beats)}")
+        things.patch(name, {"status": {"parents": beats[-1:]}}, "/status?fieldManager=agent")
+        patch.status["parents"] = [*status.get("parents", []), "ours"]
+
+    things.create("route")
+    with running(registry) as process:
+        eventually(lambda: "ours" in parents_of(things.get("route")), 60)
+    assert parents_of(things.get("route")) == [beats[-1], "ours"]
+    assert "field manager 'agent'" in str(process.watcher.calls[2].error)
 
 
 @pytest.mark.rule("11.3")

@@ -1,8 +1,10 @@
 """Check each stored write of the operator against invariant 7. The second client's entries all start with "user"."""
 
+import contextlib
 import copy
 import dataclasses
 
+import opkit
 from tests.unit.runtime.invariants.oracle import Oracle, is_going, version
 from tests.unit.runtime.invariants.second_client_handlers import CLEANUP, FINALIZER, value_at
 
@@ -60,7 +62,21 @@ class SecondClientOracle(Oracle):
         super().__init__(world)
         self.runs = []
         self._list_edits = []  # the widget's name, the path and the version of the second client's edits of lists
-        self._read_before_removal = {}  # the last version read before the finalizer's removal, by widget name
+        self._read_before_removal = {}  # the last read before the finalizer's removal, by widget name
+        self._status_conflict_at = None  # the time of the last 409 for a status
+        self._status_retries = set()  # the reads that follow one, and so check nothing but the status
+
+    @contextlib.contextmanager
+    def request(self, pod, what):
+        is_retry = what == "get owner" and self._status_conflict_at == self.world.now
+        try:
+            with super().request(pod, what) as request:
+                yield request
+        except opkit.Conflict:
+            self._status_conflict_at = self.world.now if what == "write status" else None
+            raise
+        if is_retry:
+            self._status_retries.update(self._last_read.values())
 
     def begin_run(self, body, entry):
         """Record a handler call, and return it unless its task is done."""
@@ -89,7 +105,7 @@ class SecondClientOracle(Oracle):
         self._check_whole_spec(new)
         self._check_announcement(name, old, new)
         if is_going(new) and "metadata.finalizers" in changed:
-            self._read_before_removal[name] = self._last_read[pod, name][1]
+            self._read_before_removal[name] = self._last_read[pod, name]
 
     def _check_nothing_undone(self, old, new):
         for path in PATHS:
@@ -130,17 +146,28 @@ class SecondClientOracle(Oracle):
             for edited_name, edited_path, edit_version in self._list_edits
             if edited_name == name and edited_path in stored_together and edit_version > version(run.body)
         ]
-        return min(conflicts, default=0) > self._read_before_removal[name]
+        read = self._read_before_removal[name]
+        if conflicts and path in outside_status and read in self._status_retries:
+            return True
+        return min(conflicts, default=0) > read[1]
+
+    def missing_paths(self, name):
+        """Return the lists and maps of a widget that lack the entry of its last task."""
+        body = self.objects[name]
+        entry = CLEANUP if is_going(body) else body["spec"]["task"]
+        missing = paths_without(body, entry, body["spec"]["parts"])
+        return [path for path in missing if not self._conflicts_too_late(name, path)]
+
+    def is_stuck(self, name):
+        body = self.objects[name]
+        return is_going(body) and FINALIZER in body["metadata"]["finalizers"]
 
     def check_settled(self):
         """Check that each widget has the entries of its last task, and the result of every run."""
         for name, body in self.objects.items():
-            entry = CLEANUP if is_going(body) else body["spec"]["task"]
-            missing = paths_without(body, entry, body["spec"]["parts"])
-            missing = [path for path in missing if not self._conflicts_too_late(name, path)]
-            self.check(not missing, "7 (never arrives)", f"{name} lacks {entry} in {missing}")
+            missing = self.missing_paths(name)
+            self.check(not missing, "7 (never arrives)", f"{name} lacks its last entry in {missing}")
             results = value_at(body, "status.results") or {}
             lost = [run.result for run in self.runs if run.name == name and run.result not in results]
             self.check(not lost, "3 (result)", f"{name} lacks the results of {lost}")
-            is_stuck = is_going(body) and FINALIZER in body["metadata"]["finalizers"]
-            self.check(not is_stuck, "5 (finalizer)", f"{name} keeps its finalizer")
+            self.check(not self.is_stuck(name), "5 (finalizer)", f"{name} keeps its finalizer")

@@ -3,6 +3,7 @@
 import copy
 
 from opkit._apiserver.writes.options import DeleteOptions, Options
+from opkit._core.api.patch_fields import patch_of
 from tests.unit.runtime.invariants.oracle import is_going
 from tests.unit.runtime.invariants.scenario import FAULTS, Scenario
 from tests.unit.runtime.invariants.second_client_handlers import crd, owner_reference, registry_of, value_at
@@ -56,6 +57,7 @@ class SecondClientScenario(Scenario):
     def play(self):
         episodes = [self.edit_before, self.edit_during, self.edit_between_requests, self.edit_in_outage]
         episodes += [self.edit_after_lost_response, self.edit_in_standby, self.edit_among_faults]
+        episodes += [self.beat_steadily]
         for self.name in ("red", "blue"):
             self.create_widget()
             for begin in [self.assign_task] * 3 + [self.begin_deletion]:
@@ -118,7 +120,29 @@ class SecondClientScenario(Scenario):
             self.leader().suffer(f"{self.pick(FAULTS)}: {self.pick(self.served(REQUESTS))}", self.random.uniform(1, 6))
         self.edit_between_requests(begin)
 
+    def beat_steadily(self, begin):
+        """Change an entry in each list more often than a run lasts, and expect the task to be done meanwhile."""
+        self.world.advance(60)  # earlier faults end
+        self.beat()
+        begin()
+        for _ in range(400):
+            self.world.advance(0.15)
+            self.beat()
+            if not self.oracle.missing_paths(self.name) and not self.oracle.is_stuck(self.name):
+                return
+        self.oracle.check(False, "7 (starved)", f"{self.name} makes no progress beside a heartbeat")
+
     # Steps
+
+    def beat(self):
+        self.revision += 1
+        for paths in SHARED_PATHS.values():
+            body = self.oracle.objects[self.name]
+            lists = {}
+            for path in [path for path in paths if not path.endswith(MAPS)]:
+                items = [item for item in value_at(body, path) or () if name_of(item) != "user-agent"]
+                lists[tuple(path.split("."))] = [*items, item_for(path, "user-agent", str(self.revision))]
+            self.patch(patch_of(lists))
 
     def served(self, requests):
         return [request for request in requests if self.world.has_subresource or request != "write status"]

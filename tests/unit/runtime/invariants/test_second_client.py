@@ -12,7 +12,7 @@ from tests.unit.runtime.invariants.world import DEFAULTS
 SEEDS = seeds(48)
 
 
-@pytest.mark.rule("7.3", "7.28", "7.34", "8.9", "18.5", "18.8")
+@pytest.mark.rule("7.3", "7.28", "7.34", "7.40", "8.9", "18.5", "18.8")
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("defaults", DEFAULTS)
 @pytest.mark.full(keep=3)

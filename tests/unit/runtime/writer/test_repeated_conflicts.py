@@ -1,0 +1,367 @@
+"""Test that a list which undoes nothing is stored, and that a conflict in every call ends without a loss."""
+
+import asyncio
+import itertools
+
+import kubernetes
+import pytest
+
+import opkit
+from tests.unit.runtime.writer.test_stale_patches import Status
+
+pytestmark = pytest.mark.rule("7.34", "7.40")
+
+APPS = "apps.v1.example.com"
+READY = {"type": "Ready", "status": "True", "reason": "Installed"}
+
+
+async def nothing():
+    pass
+
+
+def agent(beat):
+    return {"type": "Agent", "status": "True", "reason": "Alive", "message": str(beat)}
+
+
+def others(status, type_):
+    return [item for item in status.get("conditions", []) if item["type"] != type_]
+
+
+def types(op, app):
+    return [item["type"] for item in op.get(app).status.get("conditions", [])]
+
+
+def warnings(caplog):
+    return [record.getMessage() for record in caplog.records if "during every call" in record.getMessage()]
+
+
+def beat_for(op, app, beats):
+    """Change another client's condition more often than a call lasts, and check that no beat is undone."""
+    for beat in range(beats):
+        if not op.exists(app):
+            return
+        op.modify_status(app, {"conditions": [*others(op.get(app).status, "Agent"), agent(beat)]})
+        op.advance(10.01)
+        assert not op.exists(app) or agent(beat) in op.get(app).status["conditions"]
+
+
+@pytest.fixture(params=[None, "0.4"])
+def any_defaults(request, registry):
+    if request.param:
+        opkit.use_defaults(request.param, registry)
+
+
+def named(name, **fields):
+    return {"name": name, **fields}
+
+
+# The list that the handler receives, the other client's, and the handler's.
+HARMLESS = {
+    "both add": (["a"], ["a", "theirs"], ["a", "theirs", "ours"]),
+    "they add, we remove": (["a", "ours"], ["a", "ours", "theirs"], ["a", "theirs"]),
+    "both remove": (["a", "b", "c"], ["b", "c"], ["c"]),
+    "they remove, we remove the list": (["a", "b"], ["b"], None),
+    "they reorder": (["a", "b"], ["b", "a"], ["b", "a", "ours"]),
+    "we extend their edit": ([named("a", image=1)], [named("a", image=2)], [named("a", image=2, env=1)]),
+}
+HARMFUL = {
+    "their item is missing": (["a"], ["a", "theirs"], ["a", "ours"]),
+    "their second copy is missing": (["a"], ["a", "a"], ["a", "ours"]),
+    "their removal is undone": (["a", "b"], ["b"], ["a", "b", "ours"]),
+    "their new item resembles ours": ([], [{"port": 1}], [{"port": 1, "owner": "us"}]),
+    "their order is undone": (["a", "b"], ["b", "a"], ["a", "b", "ours"]),
+    "their position is overwritten": ([0, 0], [1, 0], [0, 1]),
+    "a removed item is edited": ([named("a", size=1)], [], [named("a", size=2)]),
+    "their new value is missing": ([named("a", image=1)], [named("a", image=2)], [named("a", image=1, env=1)]),
+    "their new field is missing": ([named("a")], [named("a", image=2)], [named("a", env=1), named("b", image=2)]),
+    "their removed field returns": (
+        [named("a", debug=1), named("b", debug=1)],
+        [named("a"), named("b", debug=1)],
+        [named("a", debug=1, env=1), named("b", debug=1)],
+    ),
+}
+
+
+@pytest.mark.parametrize("case", [*HARMLESS, *HARMFUL])
+@pytest.mark.parametrize("is_kept", [False, True])
+@pytest.mark.full(keep=16)
+def test_a_list_is_stored_only_if_it_undoes_nothing(webapps, case, is_kept):
+    received, theirs, ours = (HARMLESS | HARMFUL)[case]
+    answers = iter([ours])
+
+    async def reconcile(patch):
+        await asyncio.sleep(1)
+        for answer in answers:
+            patch.status["items"] = answer
+
+    op = webapps(reconcile)
+    shop = op.add("webapps", "shop", status={"items": received})
+    op.advance(0.5)
+    if is_kept:
+        op.fail("patch_status", "webapps").once(status=503)
+        op.advance(0.55)
+    op.modify_status(shop, {"items": theirs})
+    op.advance(30)
+    assert op.get(shop).status.get("items") == (ours if case in HARMLESS else theirs)
+
+
+@pytest.mark.parametrize("error_condition", [None, "Synced"])
+@pytest.mark.parametrize("read", ["get", "list"])
+def test_a_list_from_a_fresh_read_is_stored_at_once(event_injector, registry, any_defaults, error_condition, read):
+    @opkit.reconcile(APPS, registry=registry, error_condition=error_condition)
+    async def reconcile(body, cluster, patch):
+        await asyncio.sleep(15)
+        fresh = await cluster.get(APPS, body.name) if read == "get" else (await cluster.list(APPS, body.namespace))[0]
+        patch.status["conditions"] = [*others(fresh.status, "Old"), READY]
+
+    op = event_injector(registry)
+    app = op.add(APPS, "shop", status={"conditions": [{"type": "Old", "status": "True"}]})
+    beat_for(op, app, 3)
+    assert sorted(types(op, app)) == ["Agent", "Ready"]
+    assert [call.outcome for call in op.calls()] == ["success"]
+
+
+def test_a_fresh_read_may_drop_the_item_that_another_client_keeps_changing(event_injector, registry):
+    @opkit.reconcile(APPS, registry=registry)
+    async def reconcile(body, cluster, patch):
+        await asyncio.sleep(2)
+        patch.status["conditions"] = others((await cluster.get(APPS, body.name)).status, "Agent")
+
+    op = event_injector(registry)
+    app = op.add(APPS, "shop", status={"conditions": [READY, agent(0)]})
+    op.advance(1)
+    op.modify_status(app, {"conditions": [READY, agent(1)]})
+    op.advance(30)
+    assert (types(op, app), len(op.calls())) == (["Ready"], 1)
+
+
+def test_a_handler_without_the_status_may_drop_a_new_item_that_it_has_read(webapps):
+    handled = []
+
+    async def reconcile(name, cluster, patch):
+        await asyncio.sleep(2)
+        handled.extend((await cluster.get("webapps", name)).status["requests"])
+        patch.status["requests"] = []
+
+    op = webapps(reconcile)
+    shop = op.add("webapps", "shop", status={"requests": ["a"]})
+    op.advance(1)
+    op.modify_status(shop, {"requests": ["a", "b"]})
+    op.advance(30)
+    assert (handled, op.get(shop).status["requests"]) == (["a", "b"], [])
+
+
+async def from_the_argument(name, status, cluster, patch):
+    await asyncio.sleep(2)
+    await cluster.get("webapps", name)
+    patch.status["parents"] = [*status["parents"], "ours"]
+
+
+async def from_an_earlier_read(name, cluster, patch):
+    earlier = await cluster.get("webapps", name)
+    await asyncio.sleep(2)
+    await cluster.get("webapps", name)
+    patch.status["parents"] = [*earlier.status["parents"], "ours"]
+
+
+async def from_a_model(name, cluster, patch):
+    await asyncio.sleep(2)
+    await cluster.get("webapps", name)
+    patch.edit_status(Status).parents.append("ours")
+
+
+@pytest.mark.parametrize("reconcile", [from_the_argument, from_an_earlier_read, from_a_model])
+def test_a_fresh_read_does_not_excuse_a_list_from_an_older_state(webapps, reconcile):
+    op = webapps(reconcile)
+    shop = op.add("webapps", "shop", status={"parents": ["a"]})
+    op.advance(1)
+    op.modify_status(shop, {"parents": ["a", "theirs"]})
+    op.advance(30)
+    assert op.get(shop).status["parents"] == ["a", "theirs", "ours"]
+
+
+@pytest.mark.parametrize("error_condition", [None, "Synced"])
+@pytest.mark.parametrize("lags", [False, True])
+def test_an_edit_joins_a_list_with_a_heartbeat(event_injector, registry, any_defaults, caplog, error_condition, lags):
+    @opkit.reconcile(APPS, registry=registry, error_condition=error_condition)
+    async def reconcile(status, patch):
+        await asyncio.sleep(15)
+        patch.status["conditions"] = [*others(status, "Ready"), READY]
+
+    op = event_injector(registry)
+    app = op.add(APPS, "shop", status={"conditions": [agent(-1)]})
+    op.advance(1)
+    if lags:
+        op.watch("apps").hold()
+    beat_for(op, app, 12)
+    assert READY in op.get(app).status["conditions"]
+    assert [call.outcome for call in op.calls()[:5]] == ["failure"] * 4 + ["success"]
+    assert len(warnings(caplog)) == 1
+
+
+def test_a_rejected_field_does_not_bring_back_the_handlers_own_list(webapps):
+    async def reconcile(status, patch):
+        await asyncio.sleep(15)
+        patch.status.update(parents=sorted({*status["parents"], "ours"}), size=object())
+
+    op = webapps(reconcile)
+    shop = op.add("webapps", "shop", status={"parents": ["theirs"]})
+    for beat in range(30):
+        ours = [parent for parent in op.get(shop).status["parents"] if parent == "ours"]
+        op.modify_status(shop, {"parents": [*ours, f"theirs-{beat}"]})
+        op.advance(10.01)
+        assert f"theirs-{beat}" in op.get(shop).status["parents"]
+    assert op.get(shop).status["parents"] == ["ours", "theirs-29"]
+
+
+def test_a_new_item_never_joins_a_list_that_others_extend(webapps, any_defaults):
+    async def reconcile(status, patch):
+        await asyncio.sleep(15)
+        patch.status["ports"] = [*status["ports"], {"port": len(status["ports"]), "owner": "us"}]
+
+    op = webapps(reconcile)
+    shop = op.add("webapps", "shop", status={"ports": []})
+    for _ in range(60):
+        ports = op.get(shop).status["ports"]
+        op.modify_status(shop, {"ports": [*ports, {"port": len(ports)}]})
+        op.advance(10.01)
+    assert "cluster.get" in str(op.calls()[5].error)
+    op.advance(600)
+    assert [item["port"] for item in op.get(shop).status["ports"]] == list(range(61))
+
+
+def test_a_handler_that_sets_the_whole_list_never_overwrites_a_heartbeat(event_injector, registry, any_defaults):
+    @opkit.reconcile(APPS, registry=registry)
+    async def reconcile(patch):
+        await asyncio.sleep(15)
+        patch.status["conditions"] = [READY]
+
+    op = event_injector(registry)
+    app = op.add(APPS, "shop")
+    beat_for(op, app, 200)
+    assert types(op, app) == ["Agent"]
+
+
+@pytest.mark.rule("8.9")
+@pytest.mark.parametrize("replaces_list", [False, True])
+def test_a_heartbeat_does_not_block_a_deletion(event_injector, registry, any_defaults, replaces_list):
+    @opkit.finalizer(APPS, name="example.com/cleanup", registry=registry)
+    async def cleanup(status, patch):
+        await asyncio.sleep(15)
+        patch.status["conditions"] = [] if replaces_list else others(status, "Ready")
+
+    opkit.reconcile(APPS, registry=registry)(nothing)
+    op = event_injector(registry)
+    app = op.add(APPS, "shop", status={"conditions": [READY, agent(-1)]})
+    op.modify(app, {"metadata": {"finalizers": ["example.com/cleanup", "example.org/theirs"]}})
+    op.delete(app)
+    beat_for(op, app, 40)
+    assert op.get(app).metadata["finalizers"] == ["example.org/theirs"]
+    assert (types(op, app), len(op.calls("cleanup"))) == ((["Ready", "Agent"], 10) if replaces_list else (["Agent"], 5))
+
+
+@pytest.fixture
+def write_status(monkeypatch, tmp_path):
+    """Return a function with which a handler writes a status through a client that opkit does not see."""
+    monkeypatch.setenv("KUBECONFIG", str(tmp_path / "no-kubeconfig"))
+
+    def write_status(name, status, manager="installer"):
+        kubernetes.config.load_kube_config()  # the injector redirects this to the simulated cluster
+        api = kubernetes.client.CustomObjectsApi()
+        arguments = ("example.com", "v1", "default", "apps", name, {"status": status})
+        api.patch_namespaced_custom_object_status(*arguments, field_manager=manager)
+
+    return write_status
+
+
+@pytest.fixture
+def install(write_status):
+    def install(name, now, patch):
+        started = {"type": "Ready", "status": "False", "reason": "Installing", "lastTransitionTime": now.isoformat()}
+        write_status(name, {"conditions": [{**started, "message": str(now.timestamp())}]})
+        patch.status["conditions"] = [{**started, **READY}]
+
+    return install
+
+
+@pytest.mark.parametrize("error_condition", [None, "Synced", "Ready"])
+def test_a_handler_overwrites_what_its_own_client_has_written(
+    event_injector, registry, install, caplog, error_condition
+):
+    opkit.reconcile(APPS, registry=registry, error_condition=error_condition)(install)
+    op = event_injector(registry)
+    shop = op.add(APPS, "shop")
+    op.advance(600)
+    assert op.get(shop).status["conditions"][0]["reason"] == "Installed"
+    calls = len(op.calls())
+    assert calls <= 7
+
+    op.modify(shop, {"spec": {"size": 2}})
+    blog = op.add(APPS, "blog")
+    op.advance(600)
+    assert [op.get(app).status["conditions"][0]["reason"] for app in (shop, blog)] == ["Installed"] * 2
+    assert len(op.calls()) == calls + 2
+    (warning,) = warnings(caplog)
+    assert "status.conditions" in warning and "injected client" in warning
+
+
+def test_a_known_own_client_does_not_excuse_another_clients_change(event_injector, registry, write_status):
+    approvals = []
+
+    @opkit.reconcile(APPS, registry=registry)
+    def install(name, status, now, patch):
+        started = {"type": "Ready", "status": "False", "reason": "Installing", "message": str(now.timestamp())}
+        write_status(name, {"conditions": [*others(status, "Ready"), started]})
+        if approvals:
+            write_status(name, {"conditions": [started, approvals.pop()]}, manager="approver")
+        patch.status["conditions"] = [*others(status, "Ready"), {**started, **READY}]
+
+    op = event_injector(registry)
+    shop = op.add(APPS, "shop")
+    op.advance(600)
+    approvals.append({"type": "Approved", "status": "True"})
+    op.modify(shop, {"spec": {"size": 2}})
+    op.advance(600)
+    assert types(op, shop) == ["Approved", "Ready"]
+    assert op.get(shop).status["conditions"][1]["status"] == "True"
+
+
+def test_the_newer_defaults_name_the_own_client_and_the_remedy(event_injector, registry, install):
+    opkit.use_defaults("0.4", registry)
+    opkit.reconcile(APPS, registry=registry)(install)
+    op = event_injector(registry)
+    shop = op.add(APPS, "shop")
+    op.advance(600)
+    assert op.get(shop).status["conditions"][0]["reason"] == "Installing"
+    assert "field manager 'installer'" in str(op.calls()[-1].error) and "injected client" in str(op.calls()[-1].error)
+
+
+@pytest.mark.rule("8.9")
+def test_a_finalizers_own_client_does_not_block_a_deletion(event_injector, registry, any_defaults, install):
+    opkit.reconcile(APPS, registry=registry)(nothing)
+    opkit.finalizer(APPS, registry=registry)(install)
+    op = event_injector(registry)
+    shop = op.add(APPS, "shop")
+    op.settle()
+    op.delete(shop)
+    op.advance(600)
+    assert not op.exists(shop)
+
+
+@pytest.mark.parametrize("kind", ["adds", "replaces"])
+def test_a_client_that_writes_only_during_calls_loses_nothing(
+    event_injector, registry, any_defaults, write_status, kind
+):
+    numbers = itertools.count()
+    theirs = []
+
+    @opkit.reconcile(APPS, registry=registry)
+    def reconcile(name, status, patch):
+        theirs[:] = [*(theirs if kind == "adds" else ()), f"theirs-{next(numbers)}"]
+        write_status(name, {"parents": theirs})
+        patch.status["parents"] = [*status.get("parents", []), "ours"]
+
+    op = event_injector(registry)
+    shop = op.add(APPS, "shop")
+    op.advance(600)
+    assert sorted(op.get(shop).status["parents"]) == ["ours", *theirs]
