@@ -153,7 +153,8 @@ class InvalidObject(OpkitError):
     """
     Report that an object failed validation against the Python class that declares its schema.
 
-    `errors` holds pairs of field path and message.
+    `errors` holds pairs of field path and message. If the object is not the handled one, as with a result of
+    `secondary()` or `cluster.get()`, the message begins with its kind, namespace and name.
 
     ```python
     error = opkit.InvalidObject([("spec.replicas", "Input should be less than or equal to 100")])
@@ -161,13 +162,17 @@ class InvalidObject(OpkitError):
     ```
     """
 
+    _subject: str | None = None
+    """The kind, namespace and name of the object, unless it is the handled one."""
+
     def __init__(self, errors: Iterable[tuple[str, str]]) -> None:
         self.errors = tuple(errors)
         super().__init__(self.errors)
 
     def __str__(self) -> str:
         (path, message), *others = self.errors
-        return f"{path}: {message}" + (f" (+{len(others)} more)" if others else "")
+        problem = f"{path}: {message}" + (f" (+{len(others)} more)" if others else "")
+        return problem if self._subject is None else f"{self._subject} is invalid: {problem}"
 
 
 class StartupError(OpkitError):

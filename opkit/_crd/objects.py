@@ -14,7 +14,7 @@ import typing
 from collections.abc import Mapping
 from typing import Any, ClassVar, Protocol, TypeVar
 
-from opkit._core.api.body import LEAVES, Body, Meta, Raw, clone, without_nulls
+from opkit._core.api.body import LEAVES, Body, Meta, Raw, clone, reference, without_nulls
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.api.secret_errors import SecretText
 from opkit._core.api.watch import MetadataBody
@@ -172,8 +172,10 @@ class ResponseSource:
 
     proposes_status = False
 
-    def __init__(self, raw: Raw, readings: Readings | None = None) -> None:
+    def __init__(self, raw: Raw, readings: Readings | None = None, *, is_other: bool = False) -> None:
         self.raw = raw
+        self.is_other = is_other
+        """Whether this is not the handled object, so that its errors must name it."""
         self.readings = readings
         self.body = Body.of(clone(raw))
         self.meta = self.body.meta
@@ -235,12 +237,29 @@ def is_resource_class(value: object) -> bool:
     return isinstance(value, type) and (issubclass(value, Object) or model_name(value) is not None)
 
 
-def read_object(cls: type, raw: Raw, readings: Readings | None = None) -> Any:
-    """Return a copy of a stored object as an instance of the class that names its resource. Raises `InvalidObject`."""
+def read_object(cls: type, raw: Raw, readings: Readings | None = None, *, is_other: bool = False) -> Any:
+    """
+    Return a copy of a stored object as an instance of the class that names its resource. Raises `InvalidObject`.
+
+    With `is_other`, the object is not the handled one, and errors name it, also those of fields that are read later.
+    """
     if issubclass(cls, Object):
         if is_foreign(cls) and (readings is None or readings.is_closed):
             readings = Readings()  # its models must know what is stored, also outside a run
-        return cls(ResponseSource(raw, readings))
+        return cls(ResponseSource(raw, readings, is_other=is_other))
+    try:
+        return _read_model(cls, raw)
+    except InvalidObject as error:
+        if is_other:
+            _name_object(error, cls, raw)
+        raise
+
+
+def _name_object(error: InvalidObject, cls: type, raw: Raw) -> None:
+    error._subject = f"{raw.get('kind') or cls.__name__} {reference(raw)}"
+
+
+def _read_model(cls: type, raw: Raw) -> Any:
     from opkit._crd import models
 
     wanted = model_resource(cls).api_version
@@ -383,7 +402,12 @@ class ObjectField:
             source = instance._source
             if is_foreign(owner) and source.readings is not None:
                 source.readings.of(source.raw).is_foreign = True
-            values[self.name] = self.read(source)
+            try:
+                values[self.name] = self.read(source)
+            except InvalidObject as error:
+                if isinstance(source, ResponseSource) and source.is_other:
+                    _name_object(error, owner, source.raw)
+                raise
         return values[self.name]
 
     def __set__(self, instance: Object, value: Any) -> None:

@@ -248,7 +248,7 @@ class Secondaries:
             cls = words[0] if words and isinstance(words[0], type) else None
             try:
                 bodies = self._runtime.in_loop(self._read, resource, primary, handler, name, namespace, source)
-                found = [read_object(cls, body, readings) if cls else body for body in bodies]
+                found = [_typed(cls, body, primary, readings) for body in bodies] if cls else bodies
             except Exception as error:
                 hide_variables(error)  # like `hides_variables`, which is too slow to apply for each run
                 raise
@@ -504,6 +504,10 @@ class Secondaries:
                 reference(raw),
                 owned[0].options,
             )
+
+
+def _typed(cls: type, body: Body, primary: Raw, readings: Readings | None) -> Any:
+    return read_object(cls, body, readings, is_other=identity(body) != identity(primary))
 
 
 def _may_add_child(write: Write) -> bool:

@@ -137,6 +137,9 @@ class Secondary(Protocol):
     one. Given an `opkit.Object` subclass or a model class such as `V1Pod`, return instances of it. The result includes
     the operator's own writes. Raises `NotSynced` until the resource is listed.
 
+    Pass `namespace` for a child if the object also refers to its kind in another namespace. Otherwise that
+    namespace's object with the same name is returned while the child is missing, and opkit logs a warning.
+
     `source` limits the result to the objects of one `@opkit.references` or `@opkit.secondary` function.
 
     ```python

@@ -66,10 +66,15 @@ class ReferenceIndex:
         """Return the names among a primary object's targets."""
         return names_among(self.targets(primary))
 
-    def check(self, primary: Raw) -> None:
-        """Raise `PermanentError` if the function fails for a primary object, so that its references are unknown."""
+    def check(self, primary: Raw, *, is_other: bool = False) -> None:
+        """
+        Raise `PermanentError` if the function fails for a primary object, so that its references are unknown.
+
+        With `is_other`, the object is not the handled one, and the error names it.
+        """
         if (error := self._evaluate(primary)[1]) is not None:
-            raise PermanentError(f"the references function {self.function} failed: {error}")
+            where = f" on {primary.get('kind')} {reference(primary)}" if is_other else ""
+            raise PermanentError(f"the references function {self.function} failed{where}: {error}")
 
     def is_known(self, primary: Raw) -> bool:
         """Return whether the function succeeds for a primary object, or has returned targets for it earlier."""
@@ -130,7 +135,7 @@ class ChainedIndex:
     def check(self, primary: Raw) -> None:
         """Raise `NotSynced` or `PermanentError` if a step of a primary object's chain is unknown."""
         for raw in self._read(primary):
-            self._index.check(raw)
+            self._index.check(raw, is_other=True)
 
     def referrers(self, target: Target) -> tuple[Key, ...]:
         """Return the UIDs of the primary objects whose chain ends at a target."""

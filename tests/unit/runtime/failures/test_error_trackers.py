@@ -110,17 +110,18 @@ WRITES = {
 @pytest.mark.parametrize("ending", ["chained", "group", "own logger"])
 def test_a_write_of_a_secret_that_fails(webapps, tracker, write, ending):
     async def reconcile(cluster):
-        if ending == "group":
-            async with asyncio.TaskGroup() as tasks:
-                tasks.create_task(WRITES[write](cluster))
         try:
             await WRITES[write](cluster)
         except Exception as error:
-            if ending == "chained":
+            if ending != "own logger":
                 raise RuntimeError("no login") from error
             logging.getLogger("mine").exception("No login.")
 
-    op = webapps(reconcile, owns=["secrets"])
+    async def in_group(cluster):
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(reconcile(cluster))
+
+    op = webapps(in_group if ending == "group" else reconcile, owns=["secrets"])
     op.add("webapps", "shop")
     op.drain()
     tracker.check()
