@@ -18,6 +18,7 @@ from opkit._core.api.children import DATA_KINDS, group_label_value
 from opkit._core.api.marks import GROUP_LABEL, KEEP_ANNOTATION, PARTS
 from opkit._core.api.owner_references import reference_to, references_of
 from opkit._core.api.resource import Resource
+from opkit._redaction.frames import hides_variables
 from opkit._runtime.apply.no_op_applies import Comparison
 from opkit._runtime.children.collector_wait import FinalizerPostponed
 from opkit._runtime.children.copied_lifetime import remove_applied_finalizers, without_copies
@@ -89,6 +90,7 @@ class ChildSync:
         self._has_waited = parent.crosses_namespaces
         """Whether the caches may have changed since the first comparison."""
 
+    @hides_variables
     async def sync(self, bodies: Sequence[Any], group: str | None, adopt: bool | None) -> list[Body | None]:
         """Validate all bodies, write them in order, and then prune the group's other children."""
         if group is not None and not (isinstance(group, str) and group):

@@ -143,6 +143,22 @@ def test_a_plain_handler_can_pass_an_error_to_a_tracker_without_logging_it(webap
     assert captured == [[]]
 
 
+@pytest.mark.parametrize("write", WRITES)
+def test_an_async_handler_can_pass_an_error_to_a_tracker_without_logging_it(webapps, write):
+    captured = []
+
+    async def reconcile(cluster):
+        try:
+            await WRITES[write](cluster)
+        except Exception as error:
+            captured.append(leaks(frames_of(error)))
+
+    op = webapps(reconcile, owns=["secrets"])
+    op.add("webapps", "shop")
+    op.drain()
+    assert captured == [[]]
+
+
 def test_an_ambiguous_lookup_of_a_secret(webapps, registry):
     opkit.references("secrets", of="webapps", registry=registry)(lambda: [("east", "db"), ("west", "db")])
     captured = []

@@ -56,6 +56,31 @@ def test_an_object_that_fails_a_kubernetes_model_is_named(webapps, registry):
     assert str(op.calls()[-1].error).startswith("ConfigMap default/web is invalid: ")
 
 
+@pytest.mark.parametrize("method", ["get", "list"])
+def test_an_invalid_result_of_cluster_is_named(webapps, window, method):
+    async def reconcile(cluster):
+        if method == "get":
+            return (await cluster.get(window, "nightly", "team-b")).spec
+        return [found.spec for found in await cluster.list(window, all_namespaces=True)]
+
+    op = webapps(reconcile)
+    op.add("windows", "nightly", "team-b", spec={"start": "10pm"})
+    op.add("webapps", "shop")
+    op.drain()
+    assert str(op.calls()[-1].error).startswith("Window team-b/nightly is invalid: spec.start: ")
+
+
+def test_a_fresh_copy_of_the_handled_object_is_not_named(event_injector, registry, window):
+    @opkit.reconcile(window, registry=registry)
+    async def reconcile(name, cluster):
+        return (await cluster.get(window, name)).spec
+
+    op = event_injector(registry)
+    op.add("windows", "nightly", spec={"start": "10pm"})
+    op.drain()
+    assert str(op.calls()[-1].error).startswith("spec.start: ")
+
+
 def test_the_handled_object_is_not_named(event_injector, registry, window, caplog):
     @opkit.reconcile(window, registry=registry)
     def reconcile(spec: Spec):
