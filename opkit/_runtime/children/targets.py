@@ -6,7 +6,7 @@ import contextlib
 import dataclasses
 import functools
 import math
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from typing import Any
 
 from opkit._client.transport.retries import own_conflict
@@ -41,12 +41,10 @@ class HandledObject:
     reads: list[Raw] = dataclasses.field(default_factory=list)
     """The states of the object that the handler has read, on which a list in its patch may be based."""
 
-    def note_read(self, found: Iterable[Raw]) -> None:
-        """Remember the handled object if it is among those that the handler has read."""
-        for raw in found:
-            is_new = identity(raw) == self.uid and raw not in self.reads[-1:]
-            if is_new and len(self.reads) < _MAX_READS:
-                self.reads.append(raw)
+    def note_read(self, found: Raw) -> None:
+        """Remember an object that the handler has read, if it is a new state of the handled one."""
+        if identity(found) == self.uid and found not in self.reads[-1:] and len(self.reads) < _MAX_READS:
+            self.reads.append(found)
 
     def named(self, resource: Resource, name: str, namespace: str | None) -> Raw | None:
         """

@@ -114,9 +114,8 @@ class Results:
             written_by = (self._controller, identity(run.raw))
             patch = made.get("patch", {})
             baseline = _new_baseline(subject, patch) if "patch" in made else Baseline(subject.body, run.own_writes)
-            if reads := made.get("own_reads"):
-                baseline.reads = [*reads, *(response for _, response in run.own_writes)]
-                baseline.unseen_parts = _unseen_parts(run)
+            if reads := run.own_reads:
+                baseline.note_reads([*reads, *(response for _, response in run.own_writes)], _unseen_parts(run))
             self._unsent.add(
                 UnsentPatch(
                     subject, baseline, patch, conditions, written_by, self._manager, is_incomplete=baseline.is_partial
@@ -257,7 +256,7 @@ class Results:
             if kept is not None and not (has_written and kept.baseline.version is not None):
                 conflict = None if self._unsent.follows_another(kept) else kept.baseline.conflict
             if conflict is not None and kept is not None and kept.baseline.conflicts is not None:
-                conflict = None if any(map(kept.baseline.conflicts.is_hopeless, conflict.paths)) else conflict
+                conflict = None if kept.baseline.conflicts.abandons(conflict.paths) else conflict
             if conflict is not None and report.outcome is Outcome.SUCCESS:
                 report.fail(f"the patch failed: {conflict}", conflict)
             else:
@@ -423,7 +422,7 @@ def _unseen_parts(run: Run) -> list[str]:
     """Return the top-level fields of the object that a finished handler call has not been given in any form."""
     made = run.__dict__  # holds only the arguments that the handler used
     has_status_model = "patch" in made and run.patch._edit is not None
-    if has_status_model or run.handler.typed or "body" in made or "secondary" in made:
+    if has_status_model or run.handler.typed or run.handler.clients or "body" in made or "secondary" in made:
         return []
     arguments = {"spec": ["spec"], "status": ["status", "conditions"], "metadata": ["meta"]}
     return [part for part, names in arguments.items() if made.keys().isdisjoint(names)]

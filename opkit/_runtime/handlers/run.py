@@ -331,6 +331,8 @@ class Run(ObjectSource):
         self.has_default_timeout = has_default_timeout
         self.own_writes: list[OwnWrite] = []
         """The handler's writes to this object through `cluster` and injected clients."""
+        self.own_reads: list[Raw] = []
+        """The states of this object that the handler has read with `cluster.get`."""
         self.pruning_delays: list[float] = []
         """The seconds after which `sync` needs another call, for each pruning that it has postponed."""
 

@@ -106,7 +106,7 @@ class HandlerTools:
                 self._finalizers.record,
                 run.own_writes,
                 run.collector_wait,
-                run.__dict__.setdefault("own_reads", []),
+                run.own_reads,
             ),
             calls=run.calls,
             # Not `run` itself: a reference cycle would keep its bodies until the next garbage collection.

@@ -189,7 +189,8 @@ def _is_free_conflict(request: Request, report: Report) -> bool:
 
 
 def _is_conflict(error: BaseException) -> bool:
-    return isinstance(error, ApiError) and error.status == 409 and not isinstance(error, AlreadyOwned)
+    is_conflict = isinstance(error, ApiError) and error.status == 409 and not isinstance(error, AlreadyOwned)
+    return is_conflict and not _has_delay(error)
 
 
 def _has_error(report: Report, classes: type | types.UnionType) -> bool:

@@ -8,8 +8,8 @@ another client's change of those fields.
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Callable, Collection, Sequence
-from typing import Any
+from collections.abc import Callable, Collection, Iterable, Sequence
+from typing import Any, NamedTuple
 
 from opkit._core.api.body import Raw, metadata, without_nulls
 from opkit._core.api.patch_fields import Path, dotted, fields_of, patch_of, value_at, without
@@ -17,8 +17,8 @@ from opkit._core.api.patches import same
 from opkit._core.api.watch import MetadataBody
 from opkit._crd.objects import as_json
 from opkit._runtime.cache.progress import version_number
-from opkit._runtime.writer.list_edits import Items, ListEdits, as_items
-from opkit._runtime.writer.own_writes import OwnWrite, as_known
+from opkit._runtime.writer.list_edits import ListEdits, as_items
+from opkit._runtime.writer.own_writes import OwnWrite, as_known, sets_field
 from opkit._runtime.writer.repeated_conflicts import OTHER_CLIENT_REMEDY, OWN_CLIENT_REMEDY, CallConflicts
 from opkit._runtime.writer.writer import newest_of
 from opkit.errors import Conflict
@@ -52,6 +52,13 @@ class StalePatch(Conflict):
         return cls("the object has been modified since the resource version in the patch")
 
 
+class _Replacement(NamedTuple):
+    """Hold a resolved conflict, and the list to store for it."""
+
+    edits: ListEdits
+    items: list[Any]
+
+
 @dataclasses.dataclass(eq=False, slots=True)
 class Baseline:
     """Hold what one handler call knew of its object, and how far the delivery of its patch has come."""
@@ -69,15 +76,14 @@ class Baseline:
     conflict: StalePatch | None = None
     """The conflict that requires another call of the handler."""
     reads: Sequence[Raw] = ()
-    """The states of the object that the handler has got in responses, if it has read the object at all."""
+    """The states of the object in the responses that the handler got, oldest first, if it has read the object."""
     unseen_parts: Collection[str] = ()
     """The top-level fields of `received` that the handler has not been given, and so can't have built a list from."""
     conflicts: CallConflicts | None = None
     """What resolves a conflict that repeats in every call."""
     checked: Raw | None = None
     """The last state of the object for which `check` has failed."""
-    _replacements: dict[Path, tuple[ListEdits, list[Any]]] = dataclasses.field(default_factory=dict)
-    """The conflicts that `replacement` has resolved, each with the list that it has returned."""
+    _replacements: dict[Path, _Replacement] = dataclasses.field(default_factory=dict)
 
     def prepare(self, patch: Raw) -> Raw:
         """Return a handler's patch as JSON, and move its resource version to `version`."""
@@ -94,7 +100,7 @@ class Baseline:
     def newest(self) -> Raw:
         """Return the last state of the object that the run has received or produced."""
         newest = self.live or self.received
-        for _, response in self.own_writes:
+        for response in (*self.reads[-1:], *(response for _, response in self.own_writes)):
             if response.get("apiVersion") == newest.get("apiVersion"):
                 newest = newest_of(newest, response)
         return newest
@@ -104,6 +110,12 @@ class Baseline:
         self.own_writes = [*self.own_writes, (patch, response)]
         if self.version is not None:
             self.version = metadata(response).get("resourceVersion")
+
+    def note_reads(self, responses: Iterable[Raw], unseen_parts: Collection[str]) -> None:
+        """Record the states of the object that the handler has read, and the parts that it has not been given."""
+        comparable = [raw for raw in responses if raw.get("apiVersion") == self.received.get("apiVersion")]
+        self.reads = sorted(comparable, key=lambda raw: version_number(raw) or 0)
+        self.unseen_parts = unseen_parts
 
     def needs_check(self, patch: Raw) -> bool:
         """Return whether `check` can fail for a patch."""
@@ -117,56 +129,52 @@ class Baseline:
             return
         if isinstance(self.received, MetadataBody):  # the rest of the patch was not based on this body
             patch = {key: value for key, value in patch.items() if key == "metadata"}
-        stale: list[Path] = []
-        if changed := changed_fields(patch, self.known(), current):
-            unedited = self.unedited()
-            stale = [path for path in changed if path in unedited or self._undoes_change(path, patch, current)]
-        for path, (edits, items) in self._replacements.items():
-            if value_at(patch, path) is items:  # it is right for one state, whatever the run knew
-                stale = [other for other in stale if other != path]
-                if not any(_are_equal(value_at(current, path), expected) for expected in (edits.current, items)):
-                    stale.append(path)
+        changed = changed_fields(patch, self.known(), current)
+        unedited = self.unedited() if changed else ()
+        stale = [
+            path
+            for path, value in fields_of(patch)
+            if (path in changed and path in unedited) or self.undoes_change(path, value, current)
+        ]
         if stale:
             self.checked = current
             raise StalePatch.of_fields(stale)
 
-    def _undoes_change(self, path: Path, patch: Raw, current: Raw) -> bool:
-        return replaces_list(path, patch, current) and not self.keeps_changes(path, value_at(patch, path), current)
-
-    def keeps_changes(self, path: Path, value: Any, current: Raw) -> bool:
-        """Return whether a value is a list that undoes no other client's change in the object `current`."""
-        if (edits := self._edits(path, value, current)) is None:
+    def undoes_change(self, path: Path, value: Any, current: Raw) -> bool:
+        """Return whether a field of a patch replaces a list, and undoes another client's change in `current`."""
+        stored = value_at(current, path)
+        if not replaces_list(path, patch_of({path: value}), current) or _are_equal(stored, value):
             return False
-        return edits.undoes_nothing() or dataclasses.replace(edits, known=self._source(path, edits)).undoes_nothing()
+        if (replaced := self._replacements.get(path)) is not None and value is replaced.items:
+            return not _are_equal(stored, replaced.edits.current)  # it is right for one state only
+        return any(_undoes(source, stored, value) for source in self._sources(path, value))
 
-    def _edits(self, path: Path, value: Any, current: Raw) -> ListEdits | None:
-        """Return both edits of a list, or `None` if the field is not always a list."""
-        known = as_items(value_at(self.known(), path))
-        stored = as_items(value_at(current, path))
-        wanted = as_items(value)
-        return None if known is None or stored is None or wanted is None else ListEdits(known, stored, wanted)
-
-    def _source(self, path: Path, edits: ListEdits) -> Items:
-        """Return the oldest list that the handler has seen and may have built its own from."""
-        responses = [raw for raw in self.reads if raw.get("apiVersion") == self.received.get("apiVersion")]
-        responses.sort(key=lambda raw: version_number(raw) or 0)
-        seen = [as_items(value_at(raw, path)) or [] for raw in responses]
-        source = seen[0] if seen and path[0] in self.unseen_parts else edits.known
-        for items in seen:
-            if ListEdits(source, items, edits.wanted).follows_current():
-                source = items
-        return source
+    def _sources(self, path: Path, value: Any) -> list[Any]:
+        """Return the values of a field on which the handler may have based its list, oldest first."""
+        known = value_at(self.known(), path)
+        if not self.reads:
+            return [known]
+        written = [version_number(write[1]) or 0 for write in self.own_writes if sets_field(write, path)]
+        seen = [value_at(raw, path) for raw in self.reads if (version_number(raw) or 0) > max(written, default=0)]
+        sources = seen if seen and not written and path[0] in self.unseen_parts else [known, *seen]
+        first = 0
+        for index, later in enumerate(sources):
+            if (edits := ListEdits.of(sources[first], later, value)) is not None and edits.follows_current():
+                first = index
+        return sources[first:]
 
     def replacement(self, path: Path, value: Any, current: Raw) -> list[Any] | None:
         """Return what to store for a list that `check` has rejected, or `None` if the handler must be called again."""
-        if self.conflicts is None or (edits := self._edits(path, value, current)) is None:
+        if (earlier := self._replacements.get(path)) is not None:
+            value = earlier.edits.wanted  # not the replacement for an older state
+        source = earlier.edits.known if earlier is not None else self._sources(path, value)[0]
+        if self.conflicts is None or (edits := ListEdits.of(source, value_at(current, path), value)) is None:
             return None
-        if (earlier := self._replacements.get(path)) is not None:  # `value` may be the replacement for an older state
-            edits = dataclasses.replace(earlier[0], current=edits.current)
-        if (items := self.conflicts.resolve(path, edits)) is None:
+        received = as_items(value_at(self.received, path)) or []
+        if (items := self.conflicts.resolve(path, edits, received)) is None:
             return None
-        self._replacements[path] = (edits, list(items))
-        return self._replacements[path][1]
+        self._replacements[path] = _Replacement(edits, list(items))
+        return self._replacements[path].items
 
     def list_to_store(self, path: Path, wanted: list[Any], stored: list[Any]) -> list[Any]:
         """Return the handler's list or its replacement, for a list that is sent apart. Raises `StalePatch`."""
@@ -201,6 +209,13 @@ def without_stale(patch: Raw, paths: Collection[Path]) -> Raw:
     if any(path[0] != "status" for path in paths):
         patch = {key: value for key, value in patch.items() if key == "status"}
     return without(patch, paths)
+
+
+def _undoes(source: Any, stored: Any, wanted: Any) -> bool:
+    if _are_equal(source, stored):
+        return False
+    edits = ListEdits.of(source, stored, wanted)
+    return edits is None or not edits.undoes_nothing()
 
 
 def _may_replace_list(path: Path, value: Any) -> bool:

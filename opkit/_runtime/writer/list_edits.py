@@ -34,6 +34,12 @@ class ListEdits:
     wanted: Items
     """The handler's list."""
 
+    @classmethod
+    def of(cls, known: Any, current: Any, wanted: Any) -> ListEdits | None:
+        """Return the edits of a field with these values, or `None` unless each is a list or absent."""
+        known, current, wanted = map(as_items, (known, current, wanted))
+        return None if None in (known, current, wanted) else cls(known, current, wanted)
+
     @functools.cached_property
     def added(self) -> Items:
         """Return the items that the other client has added, and the new versions of those that it has changed."""
@@ -84,13 +90,12 @@ class ListEdits:
 
     def follows_current(self) -> bool:
         """Return whether the handler's list shows that it was built from `current`, which the handler has read."""
-        if not self.added or self._restores_old_content():
+        if self._restores_old_content() or not self._keeps_order():
             return False
-        if common(self.added, self.wanted):
-            return True
         known = values_of(self.known)
         wanted = values_of(self.wanted)
-        for values in _values_by_item(self.added):
+        # It may lack a changed item, or edit it further. Lacking a new one looks just like an outdated list.
+        for values in _values_by_item(common(self.added, difference(self.current, self.wanted))):
             identifying = values & self._identifying
             is_dropped = identifying.isdisjoint(wanted)
             has_new_values = not values <= known and values - known <= wanted

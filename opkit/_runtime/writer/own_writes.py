@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from opkit._core.api.body import Raw
+from opkit._core.api.patch_fields import Path, patch_of, value_at
 from opkit._core.api.patches import with_written_fields
 
 OwnWrite = tuple[Any, Raw]
@@ -21,3 +22,9 @@ def as_known(received: Raw, writes: Iterable[OwnWrite]) -> Raw:
             sent = json.loads(payload) if isinstance(payload, str | bytes) else payload
             received = with_written_fields(received, sent, response) if sent else received
     return received
+
+
+def sets_field(write: OwnWrite, path: Path) -> bool:
+    """Return whether a write has set or removed a field."""
+    untouched = object()
+    return value_at(as_known(patch_of({path: untouched}), [write]), path) is not untouched

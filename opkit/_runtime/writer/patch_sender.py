@@ -21,6 +21,7 @@ from opkit._core.api.patch_fields import Path, fields_of, patch_of, without
 from opkit._core.api.protocol import PatchType, is_optional_request
 from opkit._core.api.resource import Resource
 from opkit._kubemodel.field_sets import path_of
+from opkit._runtime.cache.progress import version_number
 from opkit._runtime.cache.store import WrittenBy
 from opkit._runtime.writer.baseline import Baseline, StalePatch, without_stale
 from opkit._runtime.writer.delivery import Delivery
@@ -184,7 +185,9 @@ class PatchSender:
                 managers = {name for path in lists for name in managers_of(live, path_of(*path))}
         finally:
             is_optional_request.reset(token)
-        return StalePatch.of_repeated(lists, managers - {self._manager})
+        error = StalePatch.of_repeated(lists, managers - {self._manager})
+        error.retry_after = conflicts.pause
+        return error
 
     async def _send_fields(self, patch: Raw) -> list[str]:
         delivery = Delivery(self._writer, self._resource, self._request)
@@ -198,6 +201,8 @@ class PatchSender:
         assert isinstance(patch, dict)
         baseline = self._baseline
         send = functools.partial(self._patch, type=type, subresource=subresource, target=baseline.newest())
+        if baseline.reads:  # the patch may change nothing in an older cached body
+            send = functools.partial(send, seen=version_number(baseline.reads[-1]) or 0)
         if baseline.version is None:
             # A request to a subresource has a resource version anyway.
             is_checked = subresource is not None or baseline.needs_check(patch)

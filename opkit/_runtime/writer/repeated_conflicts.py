@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import dataclasses
 import logging
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
 from opkit._core.api.body import Raw, identity
 from opkit._core.api.patch_fields import Path, dotted, value_at
@@ -31,13 +31,16 @@ _COINCIDENCE = 0.01
 # Shorter calls count as this many seconds, so that a burst of writes is no evidence.
 _SHORTEST_CALL = 0.2
 
+# A pause of this many times the call gives that evidence sooner than the backoff would.
+_PAUSE_FACTOR = 4
+
+_VERSION = ("metadata", "resourceVersion")
+
 # Deleted objects are forgotten, but a shared queue's worker sees no deletions.
 _MAX_OBJECTS = 10_000
 
 OWN_CLIENT_REMEDY = "write it with `cluster` or an injected client instead"
-OTHER_CLIENT_REMEDY = (
-    "build it from a `cluster.get` just before the handler returns, or use `conditions` for conditions"
-)
+OTHER_CLIENT_REMEDY = "build it from a `cluster.get` at the end of the handler, or use the `conditions` argument"
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -69,20 +72,26 @@ class _Streak:
     """The probability that a writer which is independent of the handler would have missed the pauses between calls."""
     discarded: _Change | None = None
     """The changes that the handler has received in the following call, and has then replaced."""
+    has_changed_in_pause: bool = False
 
-    def extended(self, edits: ListEdits, started: float, ended: float) -> _Streak:
+    def extended(self, edits: ListEdits, received: Items, started: float, ended: float) -> _Streak:
         """Return the streak after one more call with a conflict."""
-        streak = _Streak(self.calls + 1, ended, edits.current, edits.added)
-        if difference(edits.known, self.stored) or difference(self.stored, edits.known):
-            return streak  # the list has changed in the pause
+        streak = dataclasses.replace(self, calls=self.calls + 1, ended=ended, stored=edits.current, added=edits.added)
+        if difference(received, self.stored) or difference(self.stored, received):
+            return dataclasses.replace(streak, coincidence=1.0, discarded=None, has_changed_in_pause=True)
         duration = max(ended - started, _SHORTEST_CALL)
         pause = max(started - self.ended, 0.0)
         discarded = None
-        if self.added and not common(self.added, edits.wanted):
+        if self._is_discarded(edits):
             values = values_of(self.added) & (self.discarded.values if self.discarded else values_of(edits.added))
             discarded = _Change(len(self.added), values)
         coincidence = self.coincidence * duration / (duration + pause)
         return dataclasses.replace(streak, coincidence=coincidence, discarded=discarded)
+
+    def _is_discarded(self, edits: ListEdits) -> bool:
+        """Return whether the handler's list has neither the items from the last call, nor what varies in them."""
+        varying = values_of(self.added) - values_of(edits.added)
+        return bool(self.added) and not common(self.added, edits.wanted) and varying.isdisjoint(values_of(edits.wanted))
 
     def own_change(self, edits: ListEdits) -> _Change | None:
         """Return the change that the handler's calls cause and its patch is meant to replace, if that is evident."""
@@ -94,10 +103,18 @@ class _Streak:
         """Return whether the handler's edit may be applied to a list that the handler has not seen."""
         if self.calls < _RESOLVE_AT:
             return False
-        # A new item may depend on the others, as a free port does. So it must not join a list that others extend.
-        if len(edits.current) <= len(edits.known) or not difference(edits.wanted, edits.known):
-            return True
-        return self.coincidence <= _COINCIDENCE and self.discarded is None
+        return not _both_extend(edits) or (self.coincidence <= _COINCIDENCE and self.discarded is None)
+
+    def awaits_evidence(self, edits: ListEdits, may_overwrite: bool) -> bool:
+        """Return whether the list has stayed the same between calls, and only longer pauses are missing."""
+        if self.calls < _EXPLAIN_AT or self.has_changed_in_pause or self.coincidence <= _COINCIDENCE:
+            return False
+        return _both_extend(edits) if self.discarded is None else may_overwrite and self.discarded.covers(edits)
+
+
+def _both_extend(edits: ListEdits) -> bool:
+    """Return whether both edits add items. These may depend on each other, as free ports do."""
+    return min(len(edits.current), len(edits.wanted)) > len(edits.known)
 
 
 class RepeatedConflicts:
@@ -126,6 +143,8 @@ class CallConflicts:
         self._started = started
         self._ended = ended
         self._streaks: dict[Path, _Streak] = {}
+        self.pause: float | None = None
+        """The seconds to wait before the next call, if a long pause would show who changes a list."""
         # A call without a conflict ends every streak.
         uid = identity(subject.body)
         by_handler = record.streaks.get(uid, {})
@@ -133,12 +152,12 @@ class CallConflicts:
         if not by_handler:
             record.forget(uid)
 
-    def resolve(self, path: Path, edits: ListEdits) -> Items | None:
+    def resolve(self, path: Path, edits: ListEdits, received: Items) -> Items | None:
         """Record a conflict, and return the list to store, or `None` if the handler must be called again."""
         if (earlier := self._earlier.get(path)) is None:
             streak = _Streak(1, self._ended, edits.current, edits.added)
         else:
-            streak = earlier.extended(edits, self._started, self._ended)
+            streak = earlier.extended(edits, received, self._started, self._ended)
         result = self._overwritten(path, edits, streak)
         if result is None and streak.allows_combining(edits) and (result := edits.combined()) is not None:
             self._warn_once(
@@ -146,9 +165,15 @@ class CallConflicts:
                 "so opkit applies the handler's edit to the stored list. If the handler writes the list with its own "
                 f"client, {OWN_CLIENT_REMEDY}. Otherwise, {OTHER_CLIENT_REMEDY}.",
             )
-        self._streaks[path] = streak if result is None else dataclasses.replace(streak, stored=result)
-        self._record.streaks.setdefault(identity(self._subject.body), {})[self._handler] = self._streaks
+        if result is None and streak.awaits_evidence(edits, self._record.defaults.values.overwrites_own_client):
+            pause = _PAUSE_FACTOR * (self._ended - self._started)
+            self.pause = pause if pause > 1 else None
+        self._save(path, streak if result is None else dataclasses.replace(streak, stored=result))
         return result
+
+    def _save(self, path: Path, streak: _Streak) -> None:
+        self._streaks[path] = streak
+        self._record.streaks.setdefault(identity(self._subject.body), {})[self._handler] = self._streaks
 
     def _overwritten(self, path: Path, edits: ListEdits, streak: _Streak) -> Items | None:
         """Return the handler's list if it replaces only what the handler has written with its own client."""
@@ -190,6 +215,10 @@ class CallConflicts:
         """Return whether a list's conflict has lasted so long that its error should name the remedy."""
         return path in self._streaks and self._streaks[path].calls >= _EXPLAIN_AT
 
-    def is_hopeless(self, path: Path) -> bool:
-        """Return whether a list's conflict has lasted so long that a deletion should no longer wait for it."""
-        return path in self._streaks and self._streaks[path].calls >= _ABANDON_AT
+    def abandons(self, paths: Collection[Path]) -> bool:
+        """Count a finalizer's conflict, and return whether it has lasted too long. No path means a resource version."""
+        for path in paths or [_VERSION]:
+            if path not in self._streaks:  # `resolve` counts only lists
+                calls = self._earlier[path].calls if path in self._earlier else 0
+                self._save(path, _Streak(calls + 1, self._ended, (), ()))
+        return any(streak.calls >= _ABANDON_AT for streak in self._streaks.values())

@@ -15,7 +15,7 @@ from typing import Any
 from opkit._client.transport.retries import is_transient
 from opkit._core.api.body import Raw, identity
 from opkit._core.api.conditions import Conditions, applied, stored
-from opkit._core.api.patch_fields import Path, dotted, fields_of, patch_of, value_at, without
+from opkit._core.api.patch_fields import Path, dotted, fields_of, patch_of, without
 from opkit._core.api.patches import merged, same, would_change
 from opkit._core.api.resource import Resource
 from opkit._core.reconcile.report import Subject
@@ -57,17 +57,28 @@ class UnsentPatch:
             return {}, [_VERSION]
         known = baseline.known() if baseline.version is None else current
         missing, newer = _split(patch, known, current)
-        harmless = {path: value_at(patch, path) for path in newer}
-        harmless = {path: value for path, value in harmless.items() if baseline.keeps_changes(path, value, current)}
-        missing = patch_of(dict(fields_of(missing)) | harmless)
+        if baseline.version is None:
+            missing, newer = self._with_lists_compared(patch, missing, newer, current)
         unedited = baseline.unedited() if newer else ()
-        newer = [path for path in newer if path not in unedited and path not in harmless]
+        newer = [path for path in newer if path not in unedited]
         # A label or an annotation stands alone, but the fields of a spec belong together.
         missing = without_stale(missing, [path for path in newer if path[:2] not in _INDEPENDENT])
         conditions = self._conditions(stored(known) or [], stored(current) or [])
         if conditions is not None and isinstance(status := missing.setdefault("status", {}), dict):
             status.setdefault("conditions", conditions)
         return missing, newer
+
+    def _with_lists_compared(self, patch: Raw, missing: Raw, newer: list[Path], current: Raw) -> tuple[Raw, list[Path]]:
+        """Correct the result of `_split` for lists, which are outdated only if they would undo a change."""
+        fields = dict(fields_of(missing))
+        for path, value in fields_of(patch):
+            if (path in fields or path in newer) and replaces_list(path, patch, current):
+                newer = [other for other in newer if other != path]
+                fields[path] = value
+                if self.baseline.undoes_change(path, value, current):
+                    newer.append(path)
+                    del fields[path]
+        return patch_of(fields), newer
 
     def is_conflict(self, newer: list[Path], current: Raw) -> bool:
         """Return whether the fields that `remainder` has left out require another call of the handler."""

@@ -35,13 +35,13 @@ def warnings(caplog):
     return [record.getMessage() for record in caplog.records if "during every call" in record.getMessage()]
 
 
-def beat_for(op, app, beats):
+def beat_for(op, app, beats, every=10.01):
     """Change another client's condition more often than a call lasts, and check that no beat is undone."""
     for beat in range(beats):
         if not op.exists(app):
             return
         op.modify_status(app, {"conditions": [*others(op.get(app).status, "Agent"), agent(beat)]})
-        op.advance(10.01)
+        op.advance(every)
         assert not op.exists(app) or agent(beat) in op.get(app).status["conditions"]
 
 
@@ -171,13 +171,73 @@ async def from_a_model(name, cluster, patch):
 
 
 @pytest.mark.parametrize("reconcile", [from_the_argument, from_an_earlier_read, from_a_model])
-def test_a_fresh_read_does_not_excuse_a_list_from_an_older_state(webapps, reconcile):
+@pytest.mark.parametrize("theirs", [["a", "theirs"], ["a", "ours", "theirs"]])
+def test_a_fresh_read_does_not_excuse_a_list_from_an_older_state(webapps, reconcile, theirs):
     op = webapps(reconcile)
     shop = op.add("webapps", "shop", status={"parents": ["a"]})
     op.advance(1)
-    op.modify_status(shop, {"parents": ["a", "theirs"]})
+    op.modify_status(shop, {"parents": theirs})
     op.advance(30)
-    assert op.get(shop).status["parents"] == ["a", "theirs", "ours"]
+    assert op.get(shop).status["parents"] == [*theirs, "ours"]
+
+
+def test_an_unrelated_list_request_excuses_nothing(webapps):
+    async def reconcile(cluster, patch):
+        await asyncio.sleep(2)
+        patch.status.update(peers=len(await cluster.list("webapps")), parents=["ours"])
+
+    op = webapps(reconcile)
+    shop = op.add("webapps", "shop")
+    op.advance(1)
+    op.modify_status(shop, {"parents": ["theirs"]})
+    op.advance(1.05)
+    assert op.get(shop).status == {"peers": 1, "parents": ["theirs"]}
+
+
+async def read_midway(body, cluster, patch):
+    await asyncio.sleep(7)
+    fresh = await cluster.get(APPS, body.name)
+    await asyncio.sleep(8)
+    patch.status["conditions"] = [*others(fresh.status, "Ready"), READY]
+
+
+@pytest.mark.parametrize("between", [[], [agent(0), {"type": "Lock", "status": "True"}], [agent(1)]])
+@pytest.mark.parametrize("is_kept", [False, True])
+def test_a_change_back_after_a_fresh_read_is_not_undone(event_injector, registry, between, is_kept):
+    opkit.reconcile(APPS, registry=registry)(read_midway)
+    op = event_injector(registry)
+    app = op.add(APPS, "shop", status={"conditions": [agent(0)]})
+    op.advance(1)
+    op.modify_status(app, {"conditions": between})
+    op.advance(10)
+    if is_kept:
+        op.fail("patch_status", "apps").once(status=503)
+        op.advance(4.05)
+    op.modify_status(app, {"conditions": [agent(0)]})
+    op.advance(60)
+    assert op.get(app).status["conditions"] == [agent(0), READY]
+
+
+def test_a_list_from_a_read_that_is_outdated_too_joins_a_heartbeat(event_injector, registry):
+    opkit.reconcile(APPS, registry=registry)(read_midway)
+    op = event_injector(registry)
+    app = op.add(APPS, "shop", status={"conditions": [agent(-1)]})
+    beat_for(op, app, 30, every=3.01)
+    assert (sorted(types(op, app)), len(op.calls())) == (["Agent", "Ready"], 5)
+
+
+def test_an_edit_of_an_item_joins_a_list_that_others_extend(webapps):
+    async def reconcile(status, patch):
+        await asyncio.sleep(15)
+        patch.status["jobs"] = [{**job, "done": True} if job["name"] == "ours" else job for job in status["jobs"]]
+
+    op = webapps(reconcile)
+    shop = op.add("webapps", "shop", status={"jobs": [named("ours", done=False)]})
+    theirs = [named(f"theirs-{number}") for number in range(10)]
+    for job in theirs:
+        op.modify_status(shop, {"jobs": [*op.get(shop).status["jobs"], job]})
+        op.advance(10.01)
+    assert op.get(shop).status["jobs"] == [named("ours", done=True), *theirs]
 
 
 @pytest.mark.parametrize("error_condition", [None, "Synced"])
@@ -260,6 +320,23 @@ def test_a_heartbeat_does_not_block_a_deletion(event_injector, registry, any_def
     assert (types(op, app), len(op.calls("cleanup"))) == ((["Ready", "Agent"], 10) if replaces_list else (["Agent"], 5))
 
 
+@pytest.mark.rule("8.9")
+def test_a_heartbeat_does_not_block_a_finalizer_with_a_resource_version(event_injector, registry):
+    @opkit.finalizer(APPS, registry=registry)
+    async def cleanup(meta, patch):
+        await asyncio.sleep(15)
+        patch.metadata["resourceVersion"] = meta["resourceVersion"]
+        patch.status["phase"] = "Gone"
+
+    opkit.reconcile(APPS, registry=registry)(nothing)
+    op = event_injector(registry)
+    app = op.add(APPS, "shop")
+    op.settle()
+    op.delete(app)
+    beat_for(op, app, 40)
+    assert (op.exists(app), len(op.calls("cleanup"))) == (False, 10)
+
+
 @pytest.fixture
 def write_status(monkeypatch, tmp_path):
     """Return a function with which a handler writes a status through a client that opkit does not see."""
@@ -303,6 +380,36 @@ def test_a_handler_overwrites_what_its_own_client_has_written(
     assert len(op.calls()) == calls + 2
     (warning,) = warnings(caplog)
     assert "status.conditions" in warning and "injected client" in warning
+
+
+@pytest.mark.parametrize("seconds", [1, 20, 300])
+def test_a_slow_handler_with_its_own_client_needs_few_calls(event_injector, registry, install, seconds):
+    @opkit.reconcile(APPS, registry=registry)
+    async def reconcile(name, now, patch):
+        await asyncio.to_thread(install, name, now, patch)
+        await asyncio.sleep(seconds)
+
+    op = event_injector(registry)
+    shop = op.add(APPS, "shop")
+    op.advance(25 * seconds)
+    assert op.get(shop).status["conditions"][0]["reason"] == "Installed"
+    assert len(op.calls()) <= 6
+
+
+def test_an_edit_of_the_same_item_during_each_call_is_not_overwritten(event_injector, registry, write_status):
+    images = iter(range(1, 20))
+
+    @opkit.reconcile(APPS, registry=registry)
+    def reconcile(name, status, patch):
+        (container,) = status["containers"]
+        for image in itertools.islice(images, 1):
+            write_status(name, {"containers": [{**container, "image": image}]})
+        patch.status["containers"] = [{**container, "env": "new"}]
+
+    op = event_injector(registry)
+    shop = op.add(APPS, "shop", status={"containers": [named("a", image=0, env="old")]})
+    op.advance(3600)
+    assert op.get(shop).status["containers"] == [named("a", image=19, env="new")]
 
 
 def test_a_known_own_client_does_not_excuse_another_clients_change(event_injector, registry, write_status):
