@@ -214,6 +214,8 @@ class ApiError(OpkitError):
     reason: str
     _unconfirmed: ApiError | None = None
     """The error of an earlier attempt of the same API request, if the server may have processed that attempt."""
+    _target: tuple[str, str | None, str | None] | None = None
+    """The kind, namespace and name of the request's object. The server's message usually lacks the namespace."""
 
     def __init__(
         self,

@@ -83,8 +83,9 @@ class Targets:
 
         try:
             (found,) = await self.read(resource, request)
-        except NotFound:
-            if self._writer.cached(resource, name, namespace):
+        except ApiError as error:
+            error._target = (resource.kind, namespace, name)
+            if isinstance(error, NotFound) and self._writer.cached(resource, name, namespace):
                 self.seen[resource.kind_name, namespace, name] = math.inf
             raise
         return found

@@ -109,7 +109,7 @@ class HandlerCalls:
             return None
         if (error := result.error) is None:
             return Report(Outcome.SKIPPED, why=f"filtered out by {result.by}", filtered_by=result.by)
-        report = _failed(error, f"when={result.by} raised {describe_failure(error)}; the handler was not called")
+        report = _failed(error, f"when={result.by} raised {describe_failure(error, raw)}; the handler was not called")
         report.handler = self._plan.reconcile.name
         report.subject = _subject(self._make_run(raw, request))
         return report
@@ -228,7 +228,8 @@ class HandlerCalls:
         except BaseException as error:
             # No exception may stop the operator. Even SystemExit only fails this reconcile.
             refusals, others = split_throttled(error)
-            report = _failed(error, describe_failure(BaseExceptionGroup("", others) if refusals and others else error))
+            cause = BaseExceptionGroup("", others) if refusals and others else error
+            report = _failed(error, describe_failure(cause, run.raw))
             if refusals:
                 throttled = self._note_refused(run.raw, refusals, started)
                 report = report if others else throttled

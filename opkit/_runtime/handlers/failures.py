@@ -6,6 +6,7 @@ import contextlib
 import json
 import re
 
+from opkit._core.api.body import Raw, metadata
 from opkit._core.api.secret_errors import redact_error
 from opkit._redaction.text import summary_line
 from opkit.errors import ApiError, Throttled, describe, describe_group, errors_in, joined_lines, shortened
@@ -14,10 +15,21 @@ from opkit.errors import ApiError, Throttled, describe, describe_group, errors_i
 _ABOUT_ANOTHER_KIND = re.compile(r'(?!Secret )[A-Z][\w.-]* "[^"]*" is invalid')
 
 
-def describe_failure(error: BaseException) -> str:
-    """Return an exception's type and first line, with the whole message of any API error in it."""
+def describe_failure(error: BaseException, handled: Raw | None) -> str:
+    """Return the cause of a failure for the object `handled`, and name an API error's object in another namespace."""
     if isinstance(error, BaseExceptionGroup):
-        return describe_group(error, describe_failure)
+        return describe_group(error, lambda member: describe_failure(member, handled))
+    text = _first_line(error)
+    if isinstance(error, ApiError) and error._target is not None:
+        kind, namespace, name = error._target
+        reference = f"{namespace}/{name or ''}"
+        if namespace not in (None, metadata(handled or {}).get("namespace")) and reference not in text:
+            return f"{text} ({kind} {reference})"
+    return text
+
+
+def _first_line(error: BaseException) -> str:
+    """Return an exception's type and first line, with the whole message of any API error in it."""
     with contextlib.suppress(Exception):  # a user-defined `__str__` may raise, and a response may not be JSON
         text, cause = str(error), error.__cause__ or error.__context__
         if (found := _library_error(error)) is not None:

@@ -334,7 +334,7 @@ class Poller:
 
     def _fail(self, key: str, schedule: _Schedule, raw: Raw | None, error: BaseException) -> None:
         schedule.failures += 1
-        described = describe_failure(error)
+        described = describe_failure(error, raw)
         is_new_error, schedule.error = described != schedule.error, described
         for uid in self._polled if key == _ALL else [key]:
             self._polled[uid].note_failure()

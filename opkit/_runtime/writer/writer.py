@@ -689,8 +689,11 @@ class Writer:
         except ApiError as error:
             is_rejected = not has_unknown_outcome(error)
             redact_marked(error, write.body)
+            error._target = (write.resource.kind, write.namespace, write.name)
             if is_unparsable(error):
-                raise as_invalid(error, write) from None
+                invalid = as_invalid(error, write)
+                invalid._target = error._target
+                raise invalid from None
             raise
         except (TypeError, ValueError):  # could not be serialized
             is_rejected = True

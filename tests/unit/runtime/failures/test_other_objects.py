@@ -104,3 +104,28 @@ def test_the_object_in_the_middle_of_a_chain_is_named(webapps, registry):
     op.add("webapps", "shop")
     op.drain()
     assert "login failed on ConfigMap platform/provider: KeyError" in str(op.calls()[-1].error)
+
+
+def secret(namespace, **fields):
+    return {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "db", "namespace": namespace}, **fields}
+
+
+REQUESTS = {
+    "get": lambda cluster, namespace: cluster.get("secrets", "db", namespace),
+    "patch": lambda cluster, namespace: cluster.patch("secrets", "db", namespace, {"data": {}}),
+    "create": lambda cluster, namespace: cluster.create(secret(namespace, type="kubernetes.io/tls")),
+    "apply": lambda cluster, namespace: cluster.apply(secret(namespace, data={"key": "!"})),
+}
+
+
+@pytest.mark.parametrize("verb", REQUESTS)
+@pytest.mark.parametrize("namespace", ["default", "kube-public"])
+def test_a_failed_request_names_an_object_in_another_namespace(webapps, verb, namespace):
+    async def reconcile(cluster):
+        await REQUESTS[verb](cluster, namespace)
+
+    op = webapps(reconcile, error_condition="Ready")
+    shop = op.add("webapps", "shop")
+    op.drain()
+    message = op.get(shop).status["conditions"][0]["message"]
+    assert message.endswith(f"(Secret {namespace}/db)") == (namespace != "default")
