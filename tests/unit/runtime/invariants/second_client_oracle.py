@@ -45,6 +45,10 @@ def entries(body, path, prefix):
     return [(name, item) for name, item in pairs if name.startswith(prefix)]
 
 
+def _tasks_in(body, path):
+    return {name for name, _ in entries(body, path, "operator")} - {CLEANUP}
+
+
 def paths_without(body, entry, parts):
     return [path for part in parts for path in SHARED_PATHS[part] if entry not in dict(entries(body, path, entry))]
 
@@ -63,6 +67,7 @@ class SecondClientOracle(Oracle):
         self.runs = []
         self._list_edits = []  # the widget's name, the path and the version of the second client's edits of lists
         self._read_before_removal = {}  # the last read before the finalizer's removal, by widget name
+        self._last_task_write = {}  # the last version that added an entry of a task, by widget name
         self._status_conflict_at = None  # the time of the last 409 for a status
         self._status_retries = set()  # the reads that follow one, and so check nothing but the status
 
@@ -101,6 +106,8 @@ class SecondClientOracle(Oracle):
         if pod is None:
             self._list_edits += [(name, path, version(new)) for path in changed if not path.endswith(MAPS)]
             return
+        if any(_tasks_in(new, path) - _tasks_in(old, path) for path in PATHS):
+            self._last_task_write[name] = version(new)
         self._check_nothing_undone(old, new)
         self._check_whole_spec(new)
         self._check_announcement(name, old, new)
@@ -139,6 +146,8 @@ class SecondClientOracle(Oracle):
         if name not in self._read_before_removal:
             return False
         run = [run for run in self.runs if run.name == name][-1]
+        if self._last_task_write.get(name, 0) > version(run.body) and not path.endswith(MAPS):
+            return True  # an earlier run's patch was still kept, and then no conflict repeats the cleanup
         outside_status = [shared for part in run.parts if part != "status" for shared in SHARED_PATHS[part]]
         stored_together = outside_status if path in outside_status else [path]
         conflicts = [
