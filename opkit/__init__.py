@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any
 from opkit import filter, schema
 from opkit._aliases import modules as _legacy
 from opkit._core.api.body import Body, Meta
-from opkit._core.api.children import CreateOnly, Retained, create_only, retain
+from opkit._core.api.children import CreateOnly, Recreated, Retained, create_only, recreate, retain
 from opkit._core.api.conditions import Condition, Conditions
 from opkit._core.api.resource import Resource
 from opkit._core.api.select import Select, select
@@ -91,6 +91,7 @@ if TYPE_CHECKING:
     from opkit import settings as settings
     from opkit import shared_queue as shared_queue
     from opkit._crd.columns import Column, Scale, column, scale
+    from opkit._files.manifests import load_manifests
     from opkit._leaderelection.custom import Elector, LeadershipHandle
     from opkit._leaderelection.leadership import Leadership
     from opkit._leaderelection.pod_identity import PodIdentity
@@ -149,6 +150,7 @@ __all__ = [
     "Problem",
     "QueueStrategy",
     "ReconcileStrategy",
+    "Recreated",
     "RegistrationError",
     "Registry",
     "Requeue",
@@ -181,12 +183,14 @@ __all__ = [
     "filter",
     "finalizer",
     "is_ready",
+    "load_manifests",
     "login",
     "mutate",
     "poll",
     "probe",
     "rbac",
     "reconcile",
+    "recreate",
     "references",
     "resource",
     "retain",
@@ -218,6 +222,7 @@ _ON_DEMAND = {
     "Patch": "opkit._runtime.handlers.patch",
     **dict.fromkeys(("Event", "Memo", "Requeue", "Secondary", "Stopping"), "opkit._runtime.handlers.values"),
     "UserInfo": "opkit._runtime.handlers.values",
+    "load_manifests": "opkit._files.manifests",
 }
 _SUBMODULES = ("metrics", "observer", "queue", "settings", "shared_queue")
 

@@ -8,11 +8,12 @@ Where YAML parsers differ, this one follows kubectl: `=`, `22:22` and dates are 
 from __future__ import annotations
 
 import base64
+import itertools
 import json
 import math
 import re
 import sys
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Any, NoReturn
 
 import yaml
@@ -51,15 +52,20 @@ class _Error(yaml.MarkedYAMLError):
     """
 
 
-def load_all(text: str, *, allow_duplicate_keys: bool = False) -> list[Any]:
-    """Return all documents of a YAML or JSON file. Raises `yaml.YAMLError`, `LimitError` or another `ValueError`."""
+def load_all(text: str, *, allow_duplicate_keys: bool = False, unique_keys: Collection[str] = ()) -> list[Any]:
+    """
+    Return all documents of a YAML or JSON file. Raises `yaml.YAMLError`, `LimitError` or another `ValueError`.
+
+    `allow_duplicate_keys` does not apply to the `unique_keys` at the top level of a YAML document.
+    """
     # Many times faster, which matters for long lists and large CRDs.
     if (found := _as_json(text)) is not None:
         return found
     if "\ufeff" in text:
         text = _MARK_AFTER_SEPARATOR.sub(r"\1", text)
+    duplicates: list[str] | None = [] if allow_duplicate_keys else None
     try:
-        return list(_Reader(text, aliases=True, duplicates=[] if allow_duplicate_keys else None).documents())
+        return list(_Reader(text, aliases=True, duplicates=duplicates, unique_keys=unique_keys).documents())
     except (yaml.scanner.ScannerError, yaml.parser.ParserError):
         if re.match(r'\s*{\s*"', text) and "\n---" not in text:
             json.loads(text)  # its error points at the mistake, which YAML may read past
@@ -77,6 +83,17 @@ def load(text: str | bytes) -> tuple[Any, list[str]]:
     if len(documents) > 1:
         raise yaml.YAMLError("expected a single document")
     return documents[0] if documents else None, duplicates
+
+
+def first_line(text: str | bytes, number: int) -> int | None:
+    """Return the line at which a document's content starts, counting both from 1, or `None` if the text is not YAML."""
+    events: Iterator[Any] = yaml.parse(text, Loader=_Loader)
+    pairs = itertools.pairwise(events)
+    lines = (event.start_mark.line + 1 for before, event in pairs if isinstance(before, yaml.DocumentStartEvent))
+    try:
+        return next(itertools.islice(lines, number - 1, None), None)
+    except yaml.YAMLError:
+        return None  # such as concatenated JSON
 
 
 def describe(error: yaml.MarkedYAMLError) -> str:
@@ -127,10 +144,13 @@ class _Reader:
     Build JSON values from YAML parser events. Duplicate keys are collected in `duplicates` if given, or else raise.
     """
 
-    def __init__(self, text: str | bytes, *, aliases: bool, duplicates: list[str] | None = None) -> None:
+    def __init__(
+        self, text: str | bytes, *, aliases: bool, duplicates: list[str] | None, unique_keys: Collection[str] = ()
+    ) -> None:
         self._events: Iterator[Any] = yaml.parse(text, Loader=_Loader)
         self._aliases = aliases
         self._duplicates = duplicates
+        self._unique_keys = unique_keys
         self._anchors: dict[str, Any] = {}
         self._open: set[str] = set()
         self._depth = 0
@@ -185,7 +205,7 @@ class _Reader:
                     found.update(mapping)  # later ones win, merged or not, as in kubectl
                 continue
             key = _key(self._value(event), event)
-            if key in own and self._duplicates is None:
+            if key in own and (self._duplicates is None or (self._depth == 1 and key in self._unique_keys)):
                 raise _error(event, "this key appears twice; remove one, or separate the objects with ---")
             event = next(self._events)
             found[key] = self._value(event)

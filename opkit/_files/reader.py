@@ -10,6 +10,7 @@ import codecs
 import json
 import os
 import re
+from collections.abc import Collection
 from typing import Any
 
 from opkit._files import limits
@@ -45,23 +46,39 @@ def read_documents(path: str | os.PathLike[str], *, allow_duplicate_keys: bool =
 
     A duplicate YAML key, often a missing `---`, is an error. With `allow_duplicate_keys`, the last value is used.
     """
-    data = read_bytes(path)
+    return decode_documents(read_bytes(path), path, allow_duplicate_keys=allow_duplicate_keys)
+
+
+def decode_documents(
+    data: bytes, path: str | os.PathLike[str], *, allow_duplicate_keys: bool = False, unique_keys: Collection[str] = ()
+) -> list[Any]:
+    """Decode and parse the JSON or YAML documents in `data`. Errors name `path`."""
+
+    def parse(text: str) -> list[Any]:
+        return parse_documents(text, path, allow_duplicate_keys=allow_duplicate_keys, unique_keys=unique_keys)
+
+    _check_size(len(data), path)
     try:
         text = _decode(data, path, "strict")
     except FileError as error:
         # As for kubectl, a comment may be in a legacy encoding. A value may not, because it would be corrupted.
         try:
-            documents = parse_documents(_decode(data, path, "replace"), path, allow_duplicate_keys=allow_duplicate_keys)
+            documents = parse(_decode(data, path, "replace"))
         except FileError:
             raise error from None
         if _REPLACEMENT in json.dumps(documents, ensure_ascii=False):
             raise
         return documents
-    return parse_documents(text, path, allow_duplicate_keys=allow_duplicate_keys)
+    return parse(text)
 
 
 def parse_documents(
-    text: str, path: str | os.PathLike[str], *, first_line: int = 1, allow_duplicate_keys: bool = False
+    text: str,
+    path: str | os.PathLike[str],
+    *,
+    first_line: int = 1,
+    allow_duplicate_keys: bool = False,
+    unique_keys: Collection[str] = (),
 ) -> list[Any]:
     """Parse the JSON or YAML documents in `text`. Errors name `path`, and count lines from `first_line`."""
     # Imported here, because reading a token needs no YAML parser.
@@ -70,7 +87,7 @@ def parse_documents(
     from opkit._files import json_yaml
 
     try:
-        return json_yaml.load_all(text, allow_duplicate_keys=allow_duplicate_keys)
+        return json_yaml.load_all(text, allow_duplicate_keys=allow_duplicate_keys, unique_keys=unique_keys)
     except limits.LimitError as error:
         message = f"{path}: {error}"
     except MemoryError:
@@ -97,10 +114,14 @@ def read_bytes(path: str | os.PathLike[str]) -> bytes:
         while size <= limits.FILE_BYTES and (chunk := file.read(limits.MIB)):
             data += chunk
             size = len(data)
+    _check_size(size, path)
+    return bytes(data)
+
+
+def _check_size(size: int, path: str | os.PathLike[str]) -> None:
     if size > limits.FILE_BYTES:
         limit = f"{limits.FILE_BYTES // limits.MIB} MiB"
         raise FileError(f"{path}: larger than the limit of {limit}; check the path, or split the file")
-    return bytes(data)
 
 
 def _decode(data: bytes, path: str | os.PathLike[str], errors: str) -> str:
