@@ -25,6 +25,8 @@ def is_ready(body: Mapping[str, Any] | Object | LibraryObject | None) -> bool:
     - A Job is ready when it is complete, and a Pod when it is ready or has succeeded.
     - A PersistentVolumeClaim is ready when it is bound.
     - A Service is ready at once, except that a load balancer needs an address.
+    - A CRD is ready when it is established, unless its names are rejected. An APIService is ready when it is
+      available, and a Namespace when it is active.
     - Any other object is ready when its `Ready` condition is true, neither `Reconciling` nor `Stalled` is, and any
       `status.observedGeneration` equals its generation.
 
@@ -124,6 +126,18 @@ def _service(body: _Map) -> bool:
     return bool(_maps(_map(_map(body, "status"), "loadBalancer"), "ingress"))
 
 
+def _definition(body: _Map) -> bool:
+    return _is_true(body, "Established") and _condition(body, "NamesAccepted").get("status") != "False"
+
+
+def _api_service(body: _Map) -> bool:
+    return _is_true(body, "Available")
+
+
+def _namespace(body: _Map) -> bool:
+    return _map(body, "status").get("phase") == "Active"
+
+
 def _has_ready_condition(body: _Map) -> bool:
     generation = _number(_map(body, "metadata"), "generation")
     # A restored status can be ahead, because the generation starts again at 1.
@@ -142,6 +156,9 @@ _CHECKS: dict[tuple[str, str], Callable[[_Map], bool]] = {
     ("", "Pod"): _pod,
     ("", "PersistentVolumeClaim"): _claim,
     ("", "Service"): _service,
+    ("", "Namespace"): _namespace,
+    ("apiextensions.k8s.io", "CustomResourceDefinition"): _definition,
+    ("apiregistration.k8s.io", "APIService"): _api_service,
 }
 
 

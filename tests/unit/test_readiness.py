@@ -145,6 +145,56 @@ def test_malformed_status_is_not_ready(status):
         assert opkit.is_ready(body(*kind, {}, status)) is False
 
 
+@pytest.mark.parametrize(
+    ("conditions", "ready"),
+    [
+        ({"NamesAccepted": "True", "Established": "True"}, True),
+        ({"Established": "True"}, True),
+        ({"NamesAccepted": "True", "Established": "False"}, False),
+        ({"NamesAccepted": "False", "Established": "True"}, False),
+        ({}, False),
+    ],
+    ids=str,
+)
+def test_crd_must_be_established_with_its_names(conditions, ready):
+    status = {"conditions": [{"type": type_, "status": value} for type_, value in conditions.items()]}
+    assert opkit.is_ready(body("apiextensions.k8s.io/v1", "CustomResourceDefinition", status=status)) is ready
+
+
+@pytest.mark.parametrize("available", ["True", "False", "Unknown"])
+def test_api_service_must_be_available(available):
+    status = {"conditions": [{"type": "Available", "status": available}]}
+    assert opkit.is_ready(body("apiregistration.k8s.io/v1", "APIService", status=status)) is (available == "True")
+
+
+@pytest.mark.parametrize("phase", ["Active", "Terminating", None])
+def test_namespace_must_be_active(phase):
+    assert opkit.is_ready(body("v1", "Namespace", status={"phase": phase})) is (phase == "Active")
+
+
+def test_a_handler_can_wait_for_its_crd_and_namespace(event_injector):
+    registry = opkit.Registry()
+    versions = [{"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": {"type": "object"}}}]
+    names = {"plural": "issuers", "kind": "Issuer"}
+    spec = {"group": "certs.example.org", "scope": "Namespaced", "names": names, "versions": versions}
+    crd = {"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "spec": spec}
+    first = [
+        {**crd, "metadata": {"name": "issuers.certs.example.org"}},
+        {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "certs"}},
+    ]
+    owns = ["customresourcedefinitions.apiextensions.k8s.io", "namespaces", "configmaps"]
+
+    @opkit.reconcile("addons.v1.example.com", owns=owns, cross_namespace=True, registry=registry)
+    async def reconcile(cluster):
+        if all(map(opkit.is_ready, await cluster.sync(first, group="first"))):
+            await cluster.sync([{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "second"}}])
+
+    op = event_injector(registry)
+    op.add("addons", "base")
+    op.settle()
+    assert op.exists("configmaps", "second")
+
+
 def test_none_is_not_ready_and_a_list_is_an_error():
     assert opkit.is_ready(None) is False
     with pytest.raises(TypeError, match="takes one object or None, not list"):
