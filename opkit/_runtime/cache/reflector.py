@@ -69,6 +69,8 @@ class WatchStatistics:
     """
     is_denied: bool = False
     """Whether the server rejects the credentials, or a permission is missing."""
+    is_unserved: bool = False
+    """Whether the server does not serve the resource, as after its CRD is deleted."""
 
 
 class SyncState(NamedTuple):
@@ -339,6 +341,7 @@ class Reflector:
             watches=self._watches,
             shards=self._shards,
             is_denied=self._reported in (401, 403),
+            is_unserved=self._reported == 404,
         )
 
 

@@ -170,7 +170,7 @@ class Secondaries:
         self._local: dict[str, set[ObjectReader]] = {}
         """By the UID of each object being handled: the readers that are known to stay in its namespace."""
         self.follow_ups = FollowUps()
-        self.missing_kinds = MissingKinds(store, scheduler)
+        self.missing_kinds = MissingKinds(store, scheduler, plan.owns)
         if self.is_used:
             runtime.writer.listeners.append(self._on_write)
 

@@ -338,11 +338,12 @@ class Watches:
             self._runtime.writer.forbidden_lists.note_success(scope.resource, scope.namespace)
         if state.problem is not None and (served.finalizers.declared or served.kind.has_in_use_finalizers):
             served.kind.lost_roles.report(scope.resource, state.problem)
-        if stream.is_synced and state.problem is None:
-            # Discovery can't tell: without the permission to read CRDs, it never reports one as removed.
-            for primary in self:
-                for controller in primary.controllers:
-                    controller.secondaries.missing_kinds.on_served(scope.resource, scope.namespace)
+        # Discovery can't tell: without the permission to read CRDs, it never reports one as removed.
+        for controller in (controller for primary in self for controller in primary.controllers):
+            if stream.is_synced and state.problem is None:
+                controller.secondaries.missing_kinds.on_served(scope.resource, scope.namespace)
+            elif state.is_unserved:
+                controller.secondaries.missing_kinds.on_removed(scope.resource)
         self._gates.settle(resource_key, scope)
         self._announce()
         if self._cached_shards is not None:

@@ -1,10 +1,11 @@
-"""Test that installing a CRD reconciles the objects that found it missing."""
+"""Test that installing a CRD reconciles the owners of its kind, and the objects that found it missing."""
 
 import contextlib
 
 import pytest
 
 import opkit
+from tests.unit.leaderelection.operators.test_ring import sharded
 from tests.unit.workqueue.backends.group import Group
 
 pytestmark = pytest.mark.rule("13.6")
@@ -26,7 +27,7 @@ USES = {
 
 @pytest.mark.parametrize("use", USES)
 @pytest.mark.full(keep=2)
-def test_each_installation_reconciles_only_the_objects_that_missed_the_kind(event_injector, registry, use):
+def test_each_installation_reconciles_every_owner_once(event_injector, registry, use):
     @opkit.reconcile(APPS, owns=[ROUTES], registry=registry)
     def reconcile(spec, cluster, secondary):
         with contextlib.suppress(opkit.NotFound):
@@ -44,7 +45,102 @@ def test_each_installation_reconciles_only_the_objects_that_missed_the_kind(even
         before = len(op.calls())
         op.add(*CRD, spec=definition)
         op.advance(60)
-        assert [(call.name, call.outcome) for call in op.calls()[before:]] == [("a", "success")]
+        calls = sorted((call.name, call.outcome) for call in op.calls()[before:])
+        assert calls == [("a", "success"), ("without-route", "success")]
+
+
+def test_a_kind_that_is_not_owned_reconciles_only_the_objects_that_missed_it(event_injector, registry):
+    @opkit.references(ROUTES, of=APPS, registry=registry)
+    def routes(spec):
+        return spec.get("route")
+
+    @opkit.reconcile(APPS, registry=registry)
+    def reconcile(spec, secondary):
+        if spec:
+            secondary(ROUTES)
+
+    op = event_injector(registry)
+    definition = op.get(*CRD).spec
+    op.delete(CRD)
+    op.add("apps", "a", spec={"route": "a"})
+    op.add("apps", "without-route")
+    op.advance(60)
+    before = len(op.calls())
+    op.add(*CRD, spec=definition)
+    op.advance(60)
+    assert [call.name for call in op.calls()[before:]] == ["a"]
+
+
+def sync_a_route_if_its_crd_exists(registry):
+    @opkit.reconcile(APPS, owns=[ROUTES], registry=registry)
+    async def reconcile(name, cluster):
+        if await cluster.get(*CRD, missing_ok=True):
+            await cluster.sync([{**ROUTE, "metadata": {"name": name}}])
+
+
+@pytest.mark.parametrize("namespaces", [[], ["another", "default"]], ids=["clusterwide", "namespaces"])
+def test_a_handler_that_looks_up_the_crd_runs_when_it_appears(event_injector, registry, namespaces):
+    sync_a_route_if_its_crd_exists(registry)
+    op = event_injector(registry, namespaces=namespaces)
+    definition = op.get(*CRD).spec
+    op.delete(CRD)
+    op.add("apps", "a")
+    op.add("apps", "b", "another")
+    op.settle()
+    op.restart()
+    op.settle()
+    op.add(*CRD, spec=definition)
+    op.advance(60)
+    assert sorted(route.name for route in op.list("routes")) == ["a", "b"]
+
+
+@pytest.mark.parametrize("mode", ["leader", "shards"])
+def test_the_installation_reaches_the_owners_of_every_replica(replicas, registry, mode):
+    sync_a_route_if_its_crd_exists(registry)
+    group = replicas(registry, n=2, settings=sharded() if mode == "shards" else None)
+    definition = group.get(*CRD).spec
+    group.delete(CRD)
+    for name in "abcdefgh":
+        group.add("apps", name)
+    group.advance(60)
+    before = len(group.calls())
+    group.add(*CRD, spec=definition)
+    group.advance(60)
+    assert sorted(route.name for route in group.list("routes")) == list("abcdefgh")
+    assert len(group.calls()) == before + 8
+
+
+def test_an_installation_is_noticed_without_the_permission_to_watch_crds(event_injector, registry):
+    @opkit.reconcile(APPS, owns=[ROUTES], registry=registry)
+    async def reconcile():
+        pass
+
+    op = event_injector(registry)
+    for verb in ("list", "watch"):
+        op.fail(verb, "customresourcedefinitions").times(1000, status=403)
+    op.restart()
+    definition = op.get(*CRD).spec
+    op.add("apps", "a")
+    op.settle()
+    op.delete(CRD)
+    op.advance(120)
+    before = len(op.calls())
+    op.add(*CRD, spec=definition)
+    op.advance(300)
+    assert len(op.calls()) == before + 1
+
+
+def test_a_start_with_the_crd_in_place_reconciles_once(event_injector, registry):
+    @opkit.reconcile(APPS, owns=[ROUTES], registry=registry)
+    async def reconcile():
+        pass
+
+    op = event_injector(registry)
+    op.add("apps", "a")
+    op.advance(60)
+    op.restart()
+    op.advance(60)
+    assert [call.name for call in op.calls()] == ["a", "a"]
 
 
 def test_the_installation_ends_a_backoff(event_injector, registry):
