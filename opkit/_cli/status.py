@@ -50,6 +50,8 @@ def status_sections(found: dict[str, Any]) -> Iterator[str]:
         yield _listed("Running, longest first:", [_RUNNING, *rows])
     if found["failing"]:
         yield _listed("Failing:", [_FAILING, *map(_failure, found["failing"])])
+    if loops := found.get("loops"):  # older operators don't send it
+        yield "\n".join(_loops(loops))
     if throttled := [row for row in found["controllers"] if row.get("throttled")]:  # older operators don't send it
         yield "\n".join(map(_throttling, throttled))
     if troubles := [*_unwatched_resources(found), *_watch_problems(found["streams"]), *_poll_problems(found["polls"])]:
@@ -59,6 +61,13 @@ def status_sections(found: dict[str, Any]) -> Iterator[str]:
             f"Undeclared finalizer on {one['objects']} of the {one['resource']}, {one['terminating']} being deleted:\n"
             + one["message"]
         )
+
+
+def _loops(loops: Sequence[dict[str, str]]) -> Iterator[str]:
+    yield "Loops:"
+    yield from (f"{loop['object']}: {loop['message']}" for loop in loops[:_SHOWN])
+    if len(loops) > _SHOWN:
+        yield "and more"
 
 
 def _headline(operator: dict[str, Any]) -> Iterator[str]:

@@ -106,6 +106,8 @@ class ControllerCounters(QueueCounters):
         """Watch event counts, by event type and the name of the filter that rejected the event (empty if accepted)."""
         self.filter_errors: collections.Counter[str] = collections.Counter()
         self.self_triggered = 0
+        self.child_loop_writes = collections.Counter({"manifest": 0, "fight": 0, "deletion": 0})
+        """The number of writes that have continued a loop through a child, by cause."""
         self._spans: list[tuple[float, float, bool]] = []
         self._waited, self._worked = Histogram(QUEUE_BOUNDS), Histogram(QUEUE_BOUNDS)
         self._took = Histogram(RUN_BOUNDS)

@@ -76,6 +76,7 @@ def overview(found: Responses, silent: MissingResponses, pid: int) -> dict[str, 
         "streams": _merge_rows(found, "streams", _STREAM, "stream"),
         "polls": _polls(found.values()),
         "undeclared_finalizers": _merge_rows(found, "undeclared_finalizers", _FINALIZER, "resource", "finalizer"),
+        "loops": [loop for part in found.values() for loop in part.get("loops", ())],
     }
 
 

@@ -323,6 +323,12 @@ ALL = (
         ("controller",),
     ),
     Family(
+        "opkit_child_loop_writes_total",
+        "counter",
+        "Number of writes of children that are in a reconcile loop, by cause: manifest, fight or deletion.",
+        ("controller", "cause"),
+    ),
+    Family(
         "opkit_filter_errors_total",
         "counter",
         "Number of exceptions raised by event filters (predicates).",

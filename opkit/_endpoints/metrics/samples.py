@@ -100,7 +100,7 @@ def _controller_counters(operator: Operator) -> Iterator[_Reading]:
 
 
 def _labeled_counters(stats: ControllerCounters) -> Iterator[_Reading]:
-    """Yield a controller's counters of watch events, handler calls and filter errors."""
+    """Yield a controller's counters of watch events, handler calls, filter errors and loops."""
     for (type_, by), count in stats.events.items():
         yield "opkit_events_total", (stats.name, _TYPES[type_], "refused" if by else "accepted", by), count
     for (handler, outcome), (calls, seconds) in stats.calls.items():
@@ -108,6 +108,8 @@ def _labeled_counters(stats: ControllerCounters) -> Iterator[_Reading]:
         yield "opkit_run_seconds_total", (stats.name, handler, str(outcome)), seconds
     for filter_, count in stats.filter_errors.items():
         yield "opkit_filter_errors_total", (stats.name, filter_), count
+    for cause, count in stats.child_loop_writes.items():
+        yield "opkit_child_loop_writes_total", (stats.name, cause), count
 
 
 def _controller_gauges(operator: Operator, hosted: HostedSnapshot | None) -> Iterator[_Reading]:

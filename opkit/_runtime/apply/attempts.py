@@ -36,6 +36,8 @@ class AttemptLoop:
     cached: Sequence[Raw]
     entries: list[Raw] | None
     """The child's cached `managedFields`, if they show an earlier apply of this manager."""
+    live: Raw | None = None
+    """The stored object before the first accepted attempt, if it was read."""
     _defers_force: bool = False
     _has_adopted: bool = False
 
@@ -57,6 +59,7 @@ class AttemptLoop:
             except ApiError as error:
                 attempt = await self._recover(Rejection(error, attempt, self._defers_force, is_last=not tries_left))
                 continue
+            self.live = self.live or attempt.live
             self._warn_of_admission(attempt.body, response)
             self._has_adopted = self._has_adopted or attempt.is_adoption
             if not await self._migrate(attempt.body, response) and not attempt.needs_second_apply:

@@ -6,17 +6,18 @@ import dataclasses
 import functools
 from collections.abc import Awaitable, Callable
 
-from opkit._core.api.body import Raw
+from opkit._core.api.body import Raw, metadata
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource
 from opkit._runtime.apply.attempts import AttemptLoop
 from opkit._runtime.apply.field_record import with_record
 from opkit._runtime.apply.no_op_applies import CachedApply, Comparison
 from opkit._runtime.apply.null_writes import NullForms
-from opkit._runtime.apply.request import ApplyRequest, Planner
+from opkit._runtime.apply.request import ApplyRequest, Attempt, Planner
 from opkit._runtime.apply.state import ApplyState
 from opkit._runtime.apply.stored import read_stored
 from opkit._runtime.cache.store import WrittenBy
+from opkit._runtime.observers.child_writes import ChildWrite
 from opkit._runtime.writer.unset_fields import may_have_null, warn_of_removed_keys
 from opkit._runtime.writer.writer import Writer, version_of
 from opkit.errors import ApiError
@@ -30,6 +31,8 @@ class Sender:
     writer: Writer
     state: ApplyState
     written_by: WrittenBy | None
+    on_write: Callable[[ChildWrite], None] | None = None
+    """The callback for each accepted apply, except those that are known to have changed nothing."""
 
     def apply(self, request: ApplyRequest, planner: Planner, comparison: CachedApply | None) -> Awaitable[Raw]:
         """Apply an object, or return the cached one if the comparison shows that nothing would change."""
@@ -92,7 +95,7 @@ class Sender:
                 if read.holds_for(attempt.live):
                     self.writer.skip_apply(read, attempt.live, self.written_by)
                     return attempt.live
-        send = functools.partial(loop.run, attempt)
+        send = functools.partial(self._send, loop, attempt)
         return await self.writer.apply(
             request.resource,
             name,
@@ -102,6 +105,20 @@ class Sender:
             written_by=self.written_by,
             send=send,
         )
+
+    async def _send(self, loop: AttemptLoop, attempt: Attempt | None) -> Raw:
+        """Send an apply, and report it before the cache takes the response and drops its `managedFields`."""
+        response = await loop.run(attempt)
+        if self.on_write is None:
+            return response
+        request = loop.request
+        meta = request.body["metadata"]
+        cached = self.writer.cached_whole(request.resource, meta["name"], meta.get("namespace"))
+        before = loop.live or next(iter(cached), None)
+        if before is None or version_of(before) != version_of(response):
+            entries = metadata(before or {}).get("managedFields") or loop.entries or ()
+            self.on_write(ChildWrite(request.resource, request.body, request.manager, response, before, entries))
+        return response
 
     def _forms(self, resource: Resource, manifest: Raw) -> NullForms:
         read = functools.partial(read_stored, self.server, resource, manifest, self.writer.check_leading)

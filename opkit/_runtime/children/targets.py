@@ -16,6 +16,7 @@ from opkit._core.api.resource import Resource, ResourceSelector, checked_name
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.children.collector_wait import CollectorWait
 from opkit._runtime.children.definitions import Definitions, once_served
+from opkit._runtime.observers.child_writes import ChildWrite
 from opkit._runtime.writer import finalizer_list
 from opkit._runtime.writer.own_writes import OwnWrite
 from opkit._runtime.writer.writer import Writer
@@ -40,6 +41,13 @@ class HandledObject:
     collector_wait: CollectorWait | None = None
     reads: list[Raw] = dataclasses.field(default_factory=list)
     """The states of the object that the handler has read, on which a list in its patch may be based."""
+    on_child_write: Callable[[Raw, ChildWrite], None] | None = None
+    """The loop detector's callback for each create and apply. It gets the handled object too."""
+
+    def note_write(self, write: ChildWrite) -> None:
+        """Pass the write of another object on to the loop detector."""
+        if self.on_child_write is not None and identity(write.response) != self.uid:
+            self.on_child_write(self.raw, write)
 
     def note_read(self, found: Raw) -> None:
         """Remember an object that the handler has read, if it is a new state of the handled one."""

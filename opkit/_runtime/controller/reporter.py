@@ -13,6 +13,8 @@ from opkit._core.reconcile.report import Outcome, Report, Subject
 from opkit._core.reconcile.triggers import Trigger
 from opkit._runtime.cache.predicates import PredicateResult
 from opkit._runtime.cache.store import EVENT_TYPES, Change, ChangeType
+from opkit._runtime.controller.loop_warnings import LoopWarnings
+from opkit._runtime.observers.child_loops import ChildLoops
 from opkit._runtime.observers.decision_log import DecisionLog
 from opkit._runtime.observers.loop_detector import LoopDetector
 from opkit._runtime.observers.observer import FilteredEvent, Observer
@@ -35,6 +37,7 @@ class Reporter:
         observer: Observer,
         decision_log: DecisionLog,
         now: Callable[[], float],
+        child_loops: ChildLoops,
     ) -> None:
         self._name = name
         self._resource = resource
@@ -44,6 +47,8 @@ class Reporter:
         self._now = now
         self._reports_filtered = observer.wants("on_filtered")
         self._loops = LoopDetector(now)
+        self.child_loops = child_loops
+        self.loop_warnings = LoopWarnings(name, resource, self.child_loops, stats, observer, now)
 
     def on_event(self, change: Change, result: PredicateResult) -> None:
         """Report a change, and whether the filters accepted it."""
@@ -55,6 +60,7 @@ class Reporter:
             before, after = change.old["metadata"].get("generation"), change.body["metadata"].get("generation")
             if before != after and before is not None and after is not None:
                 self._decision_log.note_generations(change.uid, before, after)
+            self.child_loops.note_update(change, is_accepted=result.accepted)
         if self._reports_filtered and not result.accepted:
             self._refuse(EVENT_TYPES[change.type], result.by, change.uid, change.body)
 
@@ -82,6 +88,8 @@ class Reporter:
         started = request.started
         gave_up = report.outcome is Outcome.FAILURE and (again is None or not again.in_backoff)
         self._stats.count_run(report, started - request.due, now - started, gave_up=gave_up)
+        if report.outcome is Outcome.SUCCESS:
+            self.child_loops.note_success(request.key, started)
         _tracing.note_report(report)
         self._observer.on_run(request.key, self._name, request.attempt, request.triggers, report)
 
@@ -94,8 +102,10 @@ class Reporter:
         self._observer.on_next(again.key, self._name, again.due - now, again.triggers, again.attempt)
 
     def forget(self, uid: str) -> None:
-        """Forget the recent updates of an object."""
+        """Forget the recent updates of an object and its children."""
         self._loops.forget(uid)
+        self.child_loops.forget(uid)
+        self.loop_warnings.forget(uid)
 
     def _refuse(self, type_: str, by: str, uid: str, body: Raw) -> None:
         self._observer.on_filtered(FilteredEvent(type_, by, self._name, self._resource.current, uid, body))

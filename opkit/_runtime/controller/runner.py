@@ -79,6 +79,7 @@ class Runner:
         if self._selection.is_sharded and (raw := store.get(uid)) is not None and not self._selection.is_ours(raw):
             return None
         self._scheduler.note_start(request)
+        self._reporter.child_loops.note_start(uid, request.triggers)
         period = leader.period
         try:
             report = await self._reconciler.reconcile(request)
@@ -98,6 +99,7 @@ class Runner:
         self._reporter.on_run(request, report, again, now)
         if (body := store.get(uid)) is None:
             self._results.forget(uid)
+            self._reporter.forget(uid)
             return None  # the object was deleted meanwhile, which is handled as a separate change
         if uid in self._results.failing and self._selector.paused_by(body):
             self._results.clear_failure(uid)

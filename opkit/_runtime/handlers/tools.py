@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import datetime
 import functools
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 
 from opkit._core.api.body import Raw, identity, metadata
@@ -30,6 +30,7 @@ from opkit._runtime.handlers.run import Run
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.handlers.secondaries import Secondaries
 from opkit._runtime.handlers.values import Event, Memo, Requeue, Secondary
+from opkit._runtime.observers.child_writes import ChildWrite
 from opkit._runtime.recorder.recorder import event as make_event
 from opkit._runtime.recorder.recorder import event_action_of
 from opkit._runtime.resource.finalizers import Finalizers
@@ -55,6 +56,7 @@ class HandlerTools:
         secondaries: Secondaries,
         kind: KindState,
         runtime: Runtime,
+        on_child_write: Callable[[Raw, ChildWrite], None],
     ) -> None:
         """Create the factory. `full_name` identifies the controller as the sender of its writes."""
         self._plan = plan
@@ -67,6 +69,7 @@ class HandlerTools:
         self._secondaries = secondaries
         self._kind = kind
         self._runtime = runtime
+        self._on_child_write = on_child_write
         self.external_fields = kind.external_fields
 
     def now(self) -> datetime.datetime:
@@ -91,6 +94,8 @@ class HandlerTools:
     def cluster(self, run: Run) -> Cluster | BlockingCluster:
         """Return a handler's `cluster` argument: its Kubernetes API client, async or blocking like the handler."""
         writer, uid = self._runtime.writer.for_run(), identity(run.raw)
+        # A first run writes all children, and recording those would cost memory for every object.
+        may_loop = run.handler is self._plan.reconcile and Trigger.ADDED not in run.trigger
         cluster = Cluster(
             self._runtime.cluster,
             writer,
@@ -107,6 +112,7 @@ class HandlerTools:
                 run.own_writes,
                 run.collector_wait,
                 run.own_reads,
+                self._on_child_write if may_loop else None,
             ),
             calls=run.calls,
             # Not `run` itself: a reference cycle would keep its bodies until the next garbage collection.

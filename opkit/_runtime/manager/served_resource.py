@@ -22,6 +22,7 @@ from opkit._runtime.controller.current_state import CurrentState
 from opkit._runtime.controller.delete_queue import DeleteQueue
 from opkit._runtime.controller.event_handler import EventHandler
 from opkit._runtime.controller.finalizer_calls import FinalizerCalls
+from opkit._runtime.controller.loop_warnings import LoopWarnings
 from opkit._runtime.controller.results import Results
 from opkit._runtime.controller.selector_exit import SelectorExit
 from opkit._runtime.handlers.secondaries import Secondaries
@@ -58,6 +59,7 @@ class Controller:
     results: Results
     throttle: Throttle
     deletions: DeleteQueue | None
+    loop_warnings: LoopWarnings
 
     @property
     def name(self) -> str:

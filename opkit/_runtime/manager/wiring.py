@@ -50,6 +50,7 @@ from opkit._runtime.handlers.secondaries import Secondaries
 from opkit._runtime.handlers.tools import HandlerTools
 from opkit._runtime.manager.modes import Mode
 from opkit._runtime.manager.served_resource import Controller, ServedResource
+from opkit._runtime.observers.child_loops import ChildLoops
 from opkit._runtime.observers.decision_log import DecisionLog
 from opkit._runtime.observers.observer import Observers
 from opkit._runtime.resource.caches import Caches
@@ -268,7 +269,8 @@ class Wiring:
         # A handler can queue more work, so the queue exists before the runner that serves it.
         queue = mode.make_queue(resource.current.kind_name, plan.name)
         controller_queue = ControllerQueue(plan.name, queue, stats=stats)
-        reporter = Reporter(plan.name, resource, stats, kind.observer, kind.decision_log, now)
+        child_loops = ChildLoops(full_name, runtime.writer.cached_whole, now)
+        reporter = Reporter(plan.name, resource, stats, kind.observer, kind.decision_log, now, child_loops)
         predicates = PredicateChain(
             selector.filters,
             filters=plan.filters,
@@ -292,6 +294,8 @@ class Wiring:
             decision_log=kind.decision_log,
             now=now,
         )
+        scheduler.secondary_listeners.append(child_loops.note_secondary)
+        runtime.writer.listeners.append(child_loops.note_own_change)
         errors = ErrorTracker(
             plan.name,
             plan.error_condition,
@@ -338,6 +342,7 @@ class Wiring:
             secondaries=secondaries,
             kind=kind,
             runtime=runtime,
+            on_child_write=reporter.loop_warnings.check,
         )
         protections = Protections(runtime.cluster, runtime.writer)
         calls = HandlerCalls(
@@ -482,6 +487,7 @@ class Wiring:
             results=results,
             throttle=throttle,
             deletions=deletions,
+            loop_warnings=reporter.loop_warnings,
         )
 
     def _selector_exit(self, served: ServedResource, policy: OnLeave) -> SelectorExit:

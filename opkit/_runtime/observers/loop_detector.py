@@ -2,6 +2,7 @@
 Detect handlers that keep triggering themselves with their own writes.
 
 The detector only warns, at most once per object and minute, and names the fields that keep changing.
+`child_loops.py` follows the loops that pass through a child.
 """
 
 from __future__ import annotations

@@ -1,0 +1,51 @@
+"""Test that `opkit status`, `opkit explain` and the metrics show a loop through a child."""
+
+import pytest
+
+import opkit
+from opkit._cli.explain import _text_lines
+from opkit._cli.status import status_sections
+from tests.unit.endpoints.status.conftest import WIDGETS
+
+pytestmark = pytest.mark.rule("7.41")
+
+
+@pytest.fixture
+def status(seen):
+    """Return an operator that has reverted another client's edit 10 times."""
+    registry = opkit.Registry()
+
+    @opkit.reconcile(*WIDGETS, owns=["configmaps"], registry=registry)
+    async def reconcile(cluster):
+        await cluster.sync([{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}, "data": {"b": "c"}}])
+
+    status = seen(registry)
+    status.op.add("widgets", "a")
+    for _ in range(10):
+        status.op.advance(15)
+        status.op.modify(("configmaps", "a"), {"data": {"b": "theirs"}})
+    return status
+
+
+def printed(status):
+    status.op.advance(1)  # the overview is cached for half a second
+    return "\n".join(status_sections({**status.request("overview"), "running": [], "failing": []}))
+
+
+def test_status_lists_a_loop_until_it_ends(status):
+    assert "Loops:\ndefault/a: reconcile is in a loop through ConfigMap default/a" in printed(status)
+    assert "data.b" in "\n".join(_text_lines(status.request("explain", "widgets", "default", "a")))
+    status.op.advance(180)
+    assert "Loops" not in printed(status)
+
+
+def test_status_forgets_the_loop_of_a_deleted_owner(status):
+    assert "Loops" in printed(status)
+    status.op.delete(("widgets", "a"))
+    assert "Loops" not in printed(status)
+
+
+def test_metric_counts_the_writes_from_the_threshold_on(status):
+    status.op.drain()
+    assert status.op.metric("opkit_child_loop_writes_total", controller="widgets", cause="fight") == 2
+    assert status.op.metric("opkit_child_loop_writes_total", controller="widgets", cause="manifest") == 0
