@@ -6,7 +6,6 @@ Server-side apply is used, so applying again is safe.
 
 from __future__ import annotations
 
-import json
 import os
 from collections.abc import Iterable, Sequence
 from pathlib import Path
@@ -17,14 +16,13 @@ from opkit._apiserver.store import ClusterStore
 from opkit._apiserver.webhooks.matching import Webhook
 from opkit._core.api.body import Raw, reference
 from opkit._crd.placeholders import is_placeholder
-from opkit._files import limits, reader
+from opkit._files import reader
+from opkit._files.manifests import objects_in
 from opkit.errors import ApiError, NotFound, OpkitError
 
 _SUFFIXES = frozenset({".yaml", ".yml", ".json"})
 _FIRST = ("CustomResourceDefinition", "Namespace")
 _MANAGER = "opkit-apply"
-# The output of `kubectl get` has these. They describe the cluster that it came from, and would fail an apply.
-_EXPORTED = ("uid", "resourceVersion", "managedFields")
 
 
 class ManifestError(OpkitError):
@@ -101,44 +99,10 @@ def _read(path: Path) -> list[Raw]:
 
 
 def _objects(where: str, document: Any) -> list[Raw]:
-    """
-    Return the objects in one YAML document.
-
-    Errors name the document's position but never quote its content, which may be a Secret.
-    """
-    if not isinstance(document, dict):
-        raise ManifestError(f"{where} is not an object; write a mapping with apiVersion, kind and metadata.name")
-    if str(document.get("kind")).endswith("List") and "items" in document:
-        items = _items(where, document)
-        return [body for number, item in enumerate(items, 1) for body in _objects(f"{where}, item {number}", item)]
-    return [_object(where, document)]
-
-
-def _items(where: str, document: Raw) -> list[Any]:
-    """Return the items of a list, with the API version and kind that it implies."""
-    items = document["items"] or []
-    if not isinstance(items, list):
-        raise ManifestError(f"{where}: items must be a list of objects")
-    # In a typed list, as the API returns it, only the list has a kind.
-    kind = document["kind"].removesuffix("List")
-    implied = {"apiVersion": document.get("apiVersion"), "kind": kind} if kind else {}
-    return [{**implied, **item} if isinstance(item, dict) and "kind" not in item else item for item in items]
-
-
-def _object(where: str, document: Raw) -> Raw:
-    """Check one object, and return it without the metadata of an export."""
-    meta = document["metadata"] if isinstance(document.get("metadata"), dict) else {}
-    fields = {"apiVersion": document.get("apiVersion"), "kind": document.get("kind"), "metadata.name": meta.get("name")}
-    for field, value in {**fields, "metadata.namespace": meta.get("namespace")}.items():
-        if not isinstance(value, str | None):
-            raise ManifestError(f"{where}: {field} must be a string; put it in quotes")
-    if missing := [field for field, value in fields.items() if not value]:
-        raise ManifestError(f"{where} has no {' or '.join(missing)}, which every object needs")
-    body = {**document, "metadata": {key: value for key, value in meta.items() if key not in _EXPORTED}}
-    if len(json.dumps(body, ensure_ascii=False, separators=(",", ":")).encode(errors="replace")) > limits.OBJECT_BYTES:
-        limit = f"{limits.OBJECT_BYTES / limits.MIB:g} MiB"
-        raise ManifestError(f"{where} is larger than the limit of {limit} for one object; split it into several")
-    return body
+    try:
+        return objects_in(where, document)
+    except reader.FileError as error:
+        raise ManifestError(str(error)) from None
 
 
 def _rank(body: Raw) -> int:
