@@ -1,4 +1,4 @@
-"""Mark the child objects that `cluster.sync` writes: with their group and owner, and as create-only or retained."""
+"""Mark the child objects that `cluster.sync` writes: with their group and owner, and with their wrappers."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import dataclasses
 import functools
 import hashlib
 import re
-from typing import Any, overload
+from typing import Any, get_args, overload
 
 from opkit._core.api.body import Raw, metadata, reference
 from opkit._core.api.marks import (
@@ -17,10 +17,14 @@ from opkit._core.api.marks import (
     OWNER_LABEL,
     PROVENANCE_ANNOTATION,
 )
+from opkit._core.api.protocol import Propagation
 from opkit._core.api.selector import is_label_value
 
 CHILDREN_FINALIZER = "opkit/children-of-"
 """The start of the name of the finalizer that deletes cross-namespace children."""
+
+IN_USE_INFIX = ".in-use."
+"""What follows the operator's name in the finalizer of a protected object."""
 
 DATA_KINDS = frozenset(
     {
@@ -105,6 +109,44 @@ def retain(manifest: object) -> Retained | None:
     ```
     """
     return manifest if manifest is None or isinstance(manifest, Retained) else Retained(manifest)
+
+
+@dataclasses.dataclass(frozen=True, eq=False, slots=True)
+class Recreated:
+    """Wrap the body of a child that `cluster.sync` deletes and creates again if it can't be updated."""
+
+    body: Any = dataclasses.field(repr=False)
+    propagation: Propagation = "background"
+
+
+@overload
+def recreate(manifest: None, *, propagation: Propagation = "background") -> None: ...
+
+
+@overload
+def recreate(manifest: object, *, propagation: Propagation = "background") -> Recreated: ...
+
+
+def recreate(manifest: object, *, propagation: Propagation = "background") -> Recreated | None:
+    """
+    Let `cluster.sync` delete a child and create it again if its manifest changes an immutable field.
+
+    The child is deleted only if the API server rejects the update as invalid, and a dry run shows that the manifest can
+    be created. An unchanged manifest replaces nothing. Retained, released and create-only children, claims, volumes,
+    Namespaces and CRDs are never replaced. `propagation` decides what happens to the objects that the child owns, as in
+    `cluster.delete`. `None` is returned unchanged.
+
+    ```python
+    @opkit.reconcile("widgets.v1.example.com", owns=["configmaps"])
+    async def reconcile(name: str, spec, cluster: opkit.Cluster):
+        config = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "immutable": True}
+        await cluster.sync([opkit.recreate({**config, "data": {"color": spec["color"]}})])
+    ```
+    """
+    if propagation not in get_args(Propagation):
+        choices = ", ".join(map(repr, get_args(Propagation)))
+        raise ValueError(f"recreate(): propagation must be one of {choices}, not {propagation!r}")
+    return None if manifest is None else Recreated(manifest, propagation)
 
 
 @functools.lru_cache(maxsize=1024)

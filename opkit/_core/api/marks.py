@@ -22,6 +22,8 @@ KEEP_ANNOTATION = "opkit/keep"
 """On a child that is neither pruned nor deleted with its owner."""
 FIELDS_PREFIX = "opkit/fields-"
 """The fields that a field manager has applied to a child."""
+DIGEST_ANNOTATION = "opkit/digest"
+"""A digest of the last manifest that was applied to a child in `opkit.recreate`."""
 
 EXTERNAL_PREFIX = "opkit/external-"
 """The record of an external resource."""
@@ -102,6 +104,7 @@ MARKS = (
     Mark("annotations", OWNER_KIND_ANNOTATION, is_compared=False, shows_ownership=True),  # older children lack it
     Mark("annotations", KEEP_ANNOTATION, InManifest.WITH_USER_VALUE, shows_ownership=True),
     Mark("annotations", FIELDS_PREFIX, InManifest.NEVER, is_compared=False),
+    Mark("annotations", DIGEST_ANNOTATION, InManifest.NEVER, is_compared=False),
     Mark("annotations", EXTERNAL_PREFIX, is_compared=False),
     Mark("annotations", OWNS_PREFIX),
     Mark("annotations", CLEANUPS_ANNOTATION),

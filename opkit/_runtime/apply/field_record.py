@@ -41,7 +41,7 @@ def with_record(manifest: Raw, manager: str, *, is_wanted: bool = True) -> Raw:
     annotations = dict(meta.pop("annotations", {}))
     annotations.pop(record_key(manager), None)
     if is_wanted:
-        paths = list(itertools.islice(_paths(_content(manifest), "", 0), _MAX_FIELDS + 1))
+        paths = list(itertools.islice(_paths(content_of(manifest), "", 0), _MAX_FIELDS + 1))
         checksums = sorted(set(map(_checksum, paths))) if len(paths) <= _MAX_FIELDS else []
         annotations[record_key(manager)] = base64.b64encode(b"".join(checksums)).decode()
     return {**manifest, "metadata": {**meta, "annotations": annotations} if annotations else meta}
@@ -54,10 +54,11 @@ def recorded_part(live: Raw, manager: str) -> Raw:
     except ValueError:
         return {}
     checksums = {record[start : start + _SIZE] for start in range(0, len(record), _SIZE)}
-    return _select(_content(live), "", 0, checksums) or {}
+    return _select(content_of(live), "", 0, checksums) or {}
 
 
-def _content(body: Raw) -> Raw:
+def content_of(body: Raw) -> Raw:
+    """Return the fields that a handler decides on: all but the status, the identity, the owners and the marks."""
     content = {name: value for name, value in body.items() if name not in _UNRECORDED}
     for part in ("labels", "annotations"):
         given = body["metadata"].get(part) or {}

@@ -7,7 +7,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from opkit._core.api.body import Body, Raw
-from opkit._core.api.children import CreateOnly, Retained, is_kept
+from opkit._core.api.children import CreateOnly, Recreated, Retained, is_kept
+from opkit._core.api.protocol import Propagation
 from opkit._crd.library_objects import is_library_object
 from opkit._crd.objects import as_json
 from opkit._runtime.children.manifests import list_of, manifest_of
@@ -21,6 +22,8 @@ class Listed(NamedTuple):
     is_retained: bool
     is_checked: bool
     """Whether the manifest is a result of `manifest_of`, which a dict needs only if its child has no known shape."""
+    propagation: Propagation | None = None
+    """How the child is deleted if it can't be updated, or `None` without `opkit.recreate`."""
 
 
 def as_list(children: Iterable[Any]) -> list[Any]:
@@ -33,16 +36,24 @@ def as_list(children: Iterable[Any]) -> list[Any]:
     return list(children)
 
 
-def unpack(body: Any, manifests: list[Listed], is_create_only: bool = False, is_retained: bool = False) -> Any:
+def unpack(
+    body: Any,
+    manifests: list[Listed],
+    is_create_only: bool = False,
+    is_retained: bool = False,
+    propagation: Propagation | None = None,
+) -> Any:
     """Append the manifests of one argument to a list. Return the argument with their indexes in their place."""
     if type(body) is dict and "items" not in body and body.get("kind") != "List" and not is_create_only:
         # A copy, because the handler may change its own during the call, or before a later write to the child.
-        manifests.append(Listed(as_json(body), False, is_retained, False))
+        manifests.append(Listed(as_json(body), False, is_retained, False, propagation))
         return len(manifests) - 1
     if isinstance(body, CreateOnly):
-        return unpack(body.body, manifests, True, is_retained)
+        return unpack(body.body, manifests, True, is_retained, propagation)
     if isinstance(body, Retained):
-        return unpack(body.body, manifests, is_create_only, True)
+        return unpack(body.body, manifests, is_create_only, True, propagation)
+    if isinstance(body, Recreated):
+        return unpack(body.body, manifests, is_create_only, is_retained, body.propagation)
     if body is None:
         return None
     if isinstance(body, (list, tuple, bool, str)):
@@ -51,10 +62,10 @@ def unpack(body: Any, manifests: list[Listed], is_create_only: bool = False, is_
             "with *, and write `body if condition else None` for an optional child"
         )
     if (found := list_of(body)) is not None:
-        return {**found, "items": [unpack(item, manifests, is_create_only, is_retained) for item in found["items"]]}
-    manifests.append(
-        Listed(manifest_of(body, "sync", overwrites=not is_create_only), is_create_only, is_retained, True)
-    )
+        items = [unpack(item, manifests, is_create_only, is_retained, propagation) for item in found["items"]]
+        return {**found, "items": items}
+    manifest = manifest_of(body, "sync", overwrites=not is_create_only)
+    manifests.append(Listed(manifest, is_create_only, is_retained, True, propagation))
     return len(manifests) - 1
 
 
@@ -63,7 +74,7 @@ def retained_names(bodies: Iterable[Any], is_retained: bool = False) -> list[Lis
     retained = []
     for body in bodies:
         with contextlib.suppress(TypeError, ValueError):
-            if isinstance(body, (CreateOnly, Retained)):
+            if isinstance(body, (CreateOnly, Recreated, Retained)):
                 retained += retained_names([body.body], is_retained or isinstance(body, Retained))
             elif isinstance(body, (list, tuple)):
                 retained += retained_names(body, is_retained)

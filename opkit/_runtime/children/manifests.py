@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from opkit._core.api.body import Raw, metadata, reference
-from opkit._core.api.children import CreateOnly, Retained
+from opkit._core.api.children import CreateOnly, Recreated, Retained
 from opkit._core.api.marks import (
     PARTS,
     InManifest,
@@ -21,6 +21,8 @@ from opkit._crd.library_objects import is_library_object
 from opkit._crd.objects import Object, as_json, body_of, is_built, is_foreign
 from opkit._runtime.children.marks import RELEASED, RETAINED, is_cross_namespace
 from opkit._runtime.writer.unset_fields import omit_all
+
+_WRAPPERS = {CreateOnly: "create_only", Recreated: "recreate", Retained: "retain"}
 
 
 def manifest_of(body: Any, verb: str, *, overwrites: bool = True) -> Raw:
@@ -66,8 +68,7 @@ def _check_type(body: Any, verb: str) -> None:
             )
     if isinstance(body, type):
         raise TypeError(f"cluster.{verb}() takes an object, not the class {body.__name__}")
-    if isinstance(body, (CreateOnly, Retained)):
-        wrapper = "retain" if isinstance(body, Retained) else "create_only"
+    if wrapper := _WRAPPERS.get(type(body)):
         raise TypeError(f"cluster.{verb}(): opkit.{wrapper}(...) is only for cluster.sync(); pass the body itself")
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 
 from opkit._core.api.body import Raw, finalizers, metadata
-from opkit._core.api.children import CHILDREN_FINALIZER, group_of
+from opkit._core.api.children import CHILDREN_FINALIZER, IN_USE_INFIX, group_of
 from opkit._core.api.marks import GROUP_LABEL
 from opkit._core.api.owner_references import qualified_kind
 from opkit._core.api.resource import Resource
@@ -39,7 +39,7 @@ class OwnFinalizers:
         found = []
         for name in map(str, finalizers(target)):
             is_declared = is_copy and (qualified_kind(source), name) in self._selectors
-            is_protecting = name.startswith(f"{dns_label(self._operator)}.in-use.")
+            is_protecting = name.startswith(f"{dns_label(self._operator)}{IN_USE_INFIX}")
             if name == finalizer_name(self._operator) or (
                 name in finalizers(source) and (is_declared or is_protecting)
             ):

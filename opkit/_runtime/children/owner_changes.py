@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from opkit._core.api.body import Raw, metadata
+from opkit._core.api.body import Raw, identity, metadata
 from opkit._core.api.patches import same
 from opkit._core.api.watch import MetadataBody, cached_metadata
+from opkit._runtime.children.reports import describe
 from opkit._runtime.writer.own_writes import OwnWrite, as_known
 from opkit._runtime.writer.writer import version_of
+from opkit.errors import Conflict
 
 # The consecutive postponements after which a changing status is ignored, because it may never stand still.
 _MAX_POSTPONEMENTS = 5
@@ -27,6 +29,17 @@ def has_changed(received: Raw, own_writes: Iterable[OwnWrite], live: Raw, *, pos
         known = cached_metadata(as_known(received, own_writes))
         return not same(_inputs(known, False), _inputs(cached_metadata(live), False))
     return not same(_inputs(as_known(received, own_writes), with_status), _inputs(live, with_status))
+
+
+def check_unchanged(
+    received: Raw, own_writes: Iterable[OwnWrite], live: Raw, child: Raw, postponed: dict[tuple[str, str], int]
+) -> None:
+    """Raise `Conflict` unless the handler saw the current owner. Count consecutive conflicts in `postponed`."""
+    key = (identity(live), identity(child))
+    count = postponed.pop(key, 0)
+    if has_changed(received, own_writes, live, postponements=count):
+        postponed[key] = count + 1
+        raise Conflict(f"{describe(received)} has changed during the run, and may still keep {describe(child)}")
 
 
 def _inputs(raw: Raw, with_status: bool) -> Raw:

@@ -8,6 +8,7 @@ from typing import NamedTuple
 from opkit._core.api.body import Raw, identity, metadata
 from opkit._core.api.children import annotation_of
 from opkit._core.api.marks import (
+    DIGEST_ANNOTATION,
     GROUP_LABEL,
     INSTALLATION_LABEL,
     KEEP_ANNOTATION,
@@ -167,7 +168,8 @@ class Ownership:
             return {} if keep is None else {"annotations": {KEEP_ANNOTATION: keep}}
         if action is WriteAction.USE:
             labels: _Values = dict.fromkeys((GROUP_LABEL, INSTALLATION_LABEL, OWNER_LABEL))
-            return {"labels": labels, "annotations": {**dict.fromkeys(ORIGIN_KEYS), KEEP_ANNOTATION: keep}}
+            absent = dict.fromkeys((*ORIGIN_KEYS, DIGEST_ANNOTATION))
+            return {"labels": labels, "annotations": {**absent, KEEP_ANNOTATION: keep}}
         has_owner_label = options.is_retained or (options.is_cross_namespace and action in _OWNING)
         uid = self.reference["uid"] if has_owner_label or action is not WriteAction.RELEASE else ""
         labels = {

@@ -24,7 +24,7 @@ from opkit._runtime.children.collector_wait import CollectorWait
 from opkit._runtime.children.decisions import WriteAction, decide_write, is_origin_evidence
 from opkit._runtime.children.inherited import extended_options, with_opt_out
 from opkit._runtime.children.marks import Marks
-from opkit._runtime.children.owner_changes import has_changed
+from opkit._runtime.children.owner_changes import check_unchanged
 from opkit._runtime.children.ownership import ORIGIN_KEYS, Ownership
 from opkit._runtime.children.reports import advise, describe, rejection
 from opkit._runtime.children.state import ChildrenState
@@ -108,7 +108,8 @@ class ChildPlanner(Planner):
             owner = await self._read_owner(self.ownership.owner)
             action = decide_write(marks, self.ownership.options, is_deleting(owner))
             if action is WriteAction.ADOPT and marks.keep is not None:
-                self._check_owner_unchanged(self.ownership.owner, owner, live)
+                own_writes = self.handled.own_writes if self.handled is not None else ()
+                check_unchanged(self.ownership.owner, own_writes, owner, live, self.state.postponed)
         self.report(action, live, marks)
         return action, marks
 
@@ -122,15 +123,6 @@ class ChildPlanner(Planner):
     def _collector_wait(self, manifest: Raw) -> CollectorWait | None:
         wait = self.handled.collector_wait if self.handled is not None else None
         return wait if wait is not None and wait.covers(manifest) else None
-
-    def _check_owner_unchanged(self, received: Raw, live: Raw, child: Raw) -> None:
-        """Raise `Conflict` unless the handler saw the current owner. A newer one may still keep the child."""
-        key = (identity(live), identity(child))
-        count = self.state.postponed.pop(key, 0)
-        own_writes = self.handled.own_writes if self.handled is not None else ()
-        if has_changed(received, own_writes, live, postponements=count):
-            self.state.postponed[key] = count + 1
-            raise Conflict(f"{describe(received)} has changed during the run, and may still keep {describe(child)}")
 
     async def _read_owner(self, owner: Raw) -> Raw:
         """Read an owner. Raises `ApiError` if it is gone, or its deletion began after the handler received it."""

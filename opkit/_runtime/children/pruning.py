@@ -33,7 +33,7 @@ from opkit._runtime.children.parent import Parent
 from opkit._runtime.children.reports import describe
 from opkit._runtime.children.state import Relabeled
 from opkit._runtime.writer.writer import ObjectGone
-from opkit.errors import ApiError, Conflict, NotFound
+from opkit.errors import ApiError, Conflict, NotFound, NotSynced, is_not_leading
 
 logger = logging.getLogger("opkit.objects")
 
@@ -47,11 +47,19 @@ _CLAIM_PERIOD = 5.0
 _FIRST_DELAY = 1.0
 _LONGEST_DELAY = 300.0
 
+_MAX_NAMED = 5
+
 _Names = Collection[tuple[str | None, str]]
 
 
 class _OwnerChanged(Exception):
     """Stop pruning, because the handler's list may be outdated, or the user keeps the children."""
+
+
+def _must_wait(resource: Resource, child: Raw, failures: Failures, *, is_complete: bool) -> bool:
+    """Return whether an unlisted child stays, because one that was not written may be meant to replace it."""
+    is_costly = resource.kind_key in DATA_KINDS or not resource.namespaced
+    return failures.blocks(child) or (is_costly and not is_complete)
 
 
 @dataclasses.dataclass(eq=False, slots=True)
@@ -73,9 +81,28 @@ class Pruner:
         unlisted = {identity(raw): (kind, raw) for kind, raw in found if not self.is_listed(kind, raw)}
         return sorted(unlisted.values(), key=lambda pair: (pair[0].kind_name, reference(pair[1])))
 
-    def would_delete(self, resource: Resource, child: Raw) -> bool:
-        """Return whether pruning would delete a child, unless something else turns out to need it."""
-        return decide_unshared(*self._evidence(resource, child)) is PruneAction.DELETE
+    async def obsolete(self) -> list[tuple[Resource, Raw]]:
+        """Return the children that pruning would delete, unless something else turns out to need them."""
+        unlisted = await self.unlisted()
+        return [pair for pair in unlisted if decide_unshared(*self._evidence(*pair)) is PruneAction.DELETE]
+
+    async def name_waiting(self, error: ApiError, failures: Failures | None) -> None:
+        """Name the children that an error keeps from being pruned: all, or those that the `failures` block."""
+        if not error.status or is_not_leading(error):
+            return  # a request for the children would fail too
+        try:
+            obsolete = await self.obsolete()
+        except (ApiError, NotSynced):
+            return
+        names = [
+            f"{resource.kind} {reference(raw)}"
+            for resource, raw in obsolete
+            if failures is None or _must_wait(resource, raw, failures, is_complete=False)
+        ]
+        if names:
+            more = f" and {len(names) - _MAX_NAMED} more" if len(names) > _MAX_NAMED else ""
+            waiting = f"{', '.join(names[:_MAX_NAMED])}{more}"
+            error.message = f"{error.message.rstrip('. ')}. Waiting to be pruned once this succeeds: {waiting}"
 
     def _evidence(self, resource: Resource, child: Raw) -> tuple[Marks, PruneContext]:
         state = self.executor.state
@@ -96,9 +123,7 @@ class Pruner:
         """Delete the group's unlisted children, as far as that is certainly safe. Raises `ApiError`."""
         is_complete = not failures.errors
         for resource, cached in await self.unlisted():
-            # The child that was not written may be meant to replace this one.
-            is_costly = resource.kind_key in DATA_KINDS or not resource.namespaced
-            if failures.blocks(cached) or (is_costly and not is_complete):
+            if _must_wait(resource, cached, failures, is_complete=is_complete):
                 continue
             try:
                 await self._prune_cached(resource, cached)

@@ -25,6 +25,8 @@ from opkit._core.safe_text import escape_line
 from opkit._runtime.children.decisions import PruneAction, WriteAction, decide_write
 from opkit._runtime.children.marks import RELEASED, Marks, OwnershipRules, Relation
 from opkit._runtime.children.ownership import Ownership
+from opkit._runtime.children.retention import HELM_POLICY_ANNOTATION
+from opkit._runtime.writer.parse_errors import causes_of
 from opkit.errors import AlreadyOwned, ApiError
 
 logger = logging.getLogger("opkit.objects")
@@ -109,18 +111,39 @@ def _why_unowned(action: WriteAction, marks: Marks, ownership: Ownership) -> str
     return f"{problem}. {effect}. To adopt it, {remedy}."
 
 
+def _rejected_fields(rejection: ApiError) -> str:
+    """Name the fields that a validation error is about, without their values."""
+    fields = sorted({str(cause["field"]) for cause in causes_of(rejection) if cause.get("field")})
+    return escape_line(", ".join(fields)[:400]) or "a field"
+
+
 class Reports:
-    """Log adoptions, and warn once about each object that is kept."""
+    """Log adoptions and replacements, and warn once about each object that is kept."""
 
     def __init__(self) -> None:
-        self.post_event: Callable[[Raw, str], None] = lambda owner, message: None
-        """A function that posts the Event for an adoption."""
+        self.post_event: Callable[[Raw, str, str, str], None] = lambda owner, reason, action, message: None
+        """A function that posts an Event about an owner."""
         self._warned: BoundedDict[str, set[int]] = BoundedDict(_MAX_WARNED)
         """The hashes of the warnings, by the UID or the kind that they are about."""
 
+    def adoption(
+        self, child: Raw, ownership: Ownership, *, is_adoption: bool
+    ) -> contextlib.AbstractContextManager[None]:
+        """Report an adoption by the write in the block."""
+        if not is_adoption:
+            return contextlib.nullcontext()
+        owner = ownership.owner
+        message = f"Adopting {describe(child)}, which already exists; it will be deleted with {describe(owner)}."
+        return self._reporting(owner, "Adopted", "Adopt", message)
+
+    def replacement(self, child: Raw, owner: Raw, rejection: ApiError) -> contextlib.AbstractContextManager[None]:
+        """Report that the write in the block deletes a child in order to create it again."""
+        message = f"Recreating {describe(child)}, because {_rejected_fields(rejection)} can't be updated."
+        return self._reporting(owner, "Recreated", "Recreate", message)
+
     @contextlib.contextmanager
-    def adoption(self, child: Raw, ownership: Ownership, *, is_adoption: bool) -> Iterator[None]:
-        """Log an adoption and post it as an Event about the owner, unless the write in the block is rejected."""
+    def _reporting(self, owner: Raw, reason: str, action: str, message: str) -> Iterator[None]:
+        """Log a message and post it as an Event about an owner, unless the write in the block is rejected."""
         is_rejected = False
         try:
             yield
@@ -128,11 +151,29 @@ class Reports:
             is_rejected = not has_unknown_outcome(error)
             raise
         finally:
-            if is_adoption and not is_rejected:
-                owner = describe(ownership.owner)
-                message = f"Adopting {describe(child)}, which already exists; it will be deleted with {owner}."
+            if not is_rejected:
                 logger.info("%s", message)
-                self.post_event(ownership.owner, message)
+                self.post_event(owner, reason, action, message)
+
+    def differs_from_unchanged(self, live: Raw, rejection: ApiError) -> None:
+        """Warn about a child in `opkit.recreate` that rejects the manifest from which it was created."""
+        self._warn(
+            live,
+            f"differs from its manifest in {_rejected_fields(rejection)}, as after a change by admission, and can't be "
+            "updated. It stays as it is until its manifest changes, or someone deletes it.",
+        )
+
+    def orphaned_without_update(self, live: Raw, rejection: ApiError) -> None:
+        """Warn about a child in `opkit.recreate` that stays outdated, because its owner's deletion orphans it."""
+        self._warn(live, f"is orphaned, so it is not recreated, although {_rejected_fields(rejection)} has changed.")
+
+    def ignores_helm_policy(self, live: Raw, owner: Raw) -> None:
+        """Warn about a child that Helm would keep, but opkit does not."""
+        self._warn(
+            live,
+            f"has the annotation {HELM_POLICY_ANNOTATION}: keep, which only Helm obeys. It is deleted with "
+            f"{describe(owner)}, or when it is no longer listed. To keep it, wrap it in opkit.retain().",
+        )
 
     def listed(self, action: WriteAction, live: Raw, marks: Marks, ownership: Ownership, advice: str) -> None:
         """Warn about a listed object that gets no owner, or about which there is advice."""

@@ -1,10 +1,12 @@
-"""Detect a retained child that Kubernetes would delete with its Namespace or CRD, because that is an ordinary child."""
+"""Detect a child that is meant to be kept, but would be deleted with its Namespace, its CRD or its owner."""
 
 from __future__ import annotations
 
 import logging
 from collections.abc import Mapping
 
+from opkit._core.api.body import Raw
+from opkit._core.api.children import annotation_of, group_of, is_kept
 from opkit._core.config.defaults import DefaultsInEffect
 from opkit._runtime.children.decisions import ChildOptions
 
@@ -17,6 +19,14 @@ _Children = Mapping[ChildKey, ChildOptions]
 
 _NAMESPACES = ("", "namespaces")
 _CRDS = ("apiextensions.k8s.io", "customresourcedefinitions")
+
+HELM_POLICY_ANNOTATION = "helm.sh/resource-policy"
+
+
+def is_kept_only_by_helm(child: Raw) -> bool:
+    """Return whether Helm would keep a stored child that opkit would delete."""
+    policy = annotation_of(child, HELM_POLICY_ANNOTATION) or ""
+    return policy.strip().lower() == "keep" and group_of(child) is not None and not is_kept(child)
 
 
 class Retention:

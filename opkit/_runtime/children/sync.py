@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import dataclasses
+import functools
 import logging
 from collections.abc import Collection, Iterable, Sequence
 from typing import Any
@@ -17,6 +18,7 @@ from opkit._core.api.body import Body, Raw, identity, metadata, reference
 from opkit._core.api.children import DATA_KINDS, group_label_value
 from opkit._core.api.marks import GROUP_LABEL, KEEP_ANNOTATION, PARTS
 from opkit._core.api.owner_references import reference_to, references_of
+from opkit._core.api.protocol import Propagation
 from opkit._core.api.resource import Resource
 from opkit._redaction.frames import hides_variables
 from opkit._runtime.apply.no_op_applies import Comparison
@@ -29,13 +31,16 @@ from opkit._runtime.children.definitions import Definitions
 from opkit._runtime.children.executor import Executor
 from opkit._runtime.children.failures import Failures
 from opkit._runtime.children.listed import Listed, pack, retained_names, unpack
+from opkit._runtime.children.manifest_changes import with_digest
 from opkit._runtime.children.manifests import add_owner, manifest_of, owner_reference
 from opkit._runtime.children.marks import Marks, Relation, is_cross_namespace
 from opkit._runtime.children.ownership import Ownership, has_same_marks
 from opkit._runtime.children.parent import Parent
 from opkit._runtime.children.pruning import Pruner
+from opkit._runtime.children.replacement import Replacement
+from opkit._runtime.children.replacement_rules import rejects_content
 from opkit._runtime.children.reports import describe
-from opkit._runtime.children.retention import ChildKey, Retention
+from opkit._runtime.children.retention import HELM_POLICY_ANNOTATION, ChildKey, Retention, is_kept_only_by_helm
 from opkit._runtime.writer.writer import version_of
 from opkit.errors import AlreadyExists, ApiError, Conflict, NotFound, is_not_leading
 
@@ -73,6 +78,8 @@ class _Child:
     """The comparison with the cached child, if its shape allowed one before the first write."""
     listed_finalizers: Collection[str] = ()
     """The finalizers in the handler's manifest, including those that are left out."""
+    propagation: Propagation | None = None
+    """How the child is deleted if it can't be updated, or `None` if it must not be."""
 
 
 class ChildSync:
@@ -107,17 +114,20 @@ class ChildSync:
         # A finalizer that syncs a backup Job must not delete the server that the reconcile handler created.
         may_prune = self._parent.is_reconciling or group is not None or not bodies
         failures = Failures(is_enabled=self._parent.crosses_namespaces)
+        children: list[_Child] = []
         try:
             layout = [unpack(body, self._manifests) for body in bodies]
-            children = []
             for listed in self._manifests:
                 self._earlier_crds.add(listed.manifest)
                 children.append(self._prepare_cached(listed, label, adopt) or await self._prepare(listed, label, adopt))
             if not may_prune:
                 await self._reject_pruning(label, children)
             stored = await self._write_all(name, children, failures)
-        except (Exception, FinalizerPostponed):
+        except (Exception, FinalizerPostponed) as error:
             await self._detach_retained(bodies, label, adopt)
+            # Before all manifests are prepared, a listed child could look obsolete.
+            if isinstance(error, ApiError) and may_prune and len(children) == len(self._manifests):
+                await self._pruner_for(label, children).name_waiting(error, None)
             raise
         except asyncio.CancelledError:  # an earlier write may exceed the handler's timeout in every run
             with contextlib.suppress(TimeoutError):
@@ -126,9 +136,15 @@ class ChildSync:
             raise
         if failures.errors:
             await self._detach_retained(bodies, label, adopt)
+        has_failed_write = bool(failures.errors)
         if may_prune:
             await self._prune(label, children, failures)
-        failures.check()
+        try:
+            failures.check()
+        except ApiError as error:
+            if may_prune and has_failed_write:
+                await self._pruner_for(label, children).name_waiting(error, failures)
+            raise
         return [pack(part, stored) for part in layout]
 
     async def _prune(self, label: str, children: Sequence[_Child], failures: Failures) -> None:
@@ -142,7 +158,9 @@ class ChildSync:
         """Return what `_prepare` would, and a comparison, if the child's shape shows that it keeps its marks."""
         manifest = listed.manifest
         # Whether the server ignores a status depends on its current subresources.
-        if listed.is_create_only or "status" in manifest or (resource := self._known_resource(manifest)) is None:
+        if listed.is_create_only or listed.propagation or "status" in manifest:
+            return None
+        if (resource := self._known_resource(manifest)) is None:
             return None
         if not resource.namespaced and "namespace" in manifest["metadata"]:
             # The listed manifest keeps its namespace, because the CRD may have been recreated with another scope.
@@ -188,9 +206,12 @@ class ChildSync:
             add_owner(manifest, owner, self._reference)
         copies = CopiedMarks([owner], manifest, is_child=True)
         manifest = await without_copies(self._executor, resource, copies, lambda: self._parent)
+        if listed.propagation and not (listed.is_create_only or ownership.options.holds_data):
+            manifest = with_digest(manifest)
         cached_bodies = self._executor.writer.cached(resource, meta["name"], namespace)
         child = _Child(resource, ownership.prepared(manifest, next(iter(cached_bodies), None)), ownership)
         child.listed_finalizers = meta.get("finalizers") or ()
+        child.propagation = listed.propagation
         for other in references_of(manifest) if listed.is_retained else ():
             if reference_to(owner, other.get("uid", "")) is not None:
                 self._state.reports.retained_with_owner(manifest, other)
@@ -257,16 +278,18 @@ class ChildSync:
             f"({unmatched.label_selector}), so it would not be watched; change its labels or the selector"
         )
 
+    def _pruner_for(self, label: str, children: Collection[_Child]) -> Pruner:
+        """Return a pruner that spares this call's children, even if they are not reserved yet."""
+        keys = {_key_of(child.resource, child.manifest) for child in children} | self._synced.children.keys()
+        return Pruner(self._parent, self._executor, label, lambda resource, raw: _key_of(resource, raw) in keys)
+
     async def _reject_pruning(self, label: str, children: Collection[_Child]) -> None:
-        pruner = Pruner(self._parent, self._executor, label, self._synced.has)
-        keys = {_key_of(child.resource, child.manifest) for child in children}
-        for resource, raw in await pruner.unlisted():
-            if _key_of(resource, raw) not in keys and pruner.would_delete(resource, raw):
-                raise ValueError(
-                    f"cluster.sync() outside the reconcile handler would delete {resource.kind} {reference(raw)}; pass "
-                    f"another group= to keep the reconcile handler's children, or group={self._parent.controller!r} to "
-                    "delete them"
-                )
+        for resource, raw in await self._pruner_for(label, children).obsolete():
+            raise ValueError(
+                f"cluster.sync() outside the reconcile handler would delete {resource.kind} {reference(raw)}; pass "
+                f"another group= to keep the reconcile handler's children, or group={self._parent.controller!r} to "
+                "delete them"
+            )
 
     async def _check_stored(self, child: _Child, marks: Marks) -> None:
         """Raise before any write if the cache suggests, and the server confirms, that a child is not ours to write."""
@@ -333,6 +356,9 @@ class ChildSync:
             except ApiError as error:
                 failures.add(child.manifest, error)
                 continue
+            annotations = child.manifest["metadata"].get("annotations", ())
+            if HELM_POLICY_ANNOTATION in annotations and is_kept_only_by_helm(stored[-1]):
+                self._state.reports.ignores_helm_policy(stored[-1], self._parent.raw)
             replaced = child.known_marks and child.known_marks.provenance
             if self._state.has_default_name or (replaced and replaced.operator != self._state.author.operator):
                 self._state.note_synced(self._parent.raw, stored[-1])
@@ -368,9 +394,28 @@ class ChildSync:
                 await remove_applied_finalizers(
                     self._executor, child.resource, child.manifest, listed, self._parent.manager
                 )
-            return await self._executor.apply(
-                child.resource, child.manifest, child.ownership, force=True, compared=child.comparison
-            )
+            try:
+                return await self._executor.apply(
+                    child.resource, child.manifest, child.ownership, force=True, compared=child.comparison
+                )
+            except ApiError as error:
+                if not rejects_content(error):
+                    raise
+                rejection = error
+            return await self._recreate(child, rejection)
+
+    async def _recreate(self, child: _Child, rejection: ApiError) -> Body:
+        """Replace a child whose update was rejected, or raise that error with the reason why it stays."""
+        replacement = Replacement(
+            self._parent, self._executor, child.resource, child.manifest, child.ownership, rejection
+        )
+        if child.propagation is None:
+            await replacement.suggest()
+            raise rejection
+        kept = await replacement.delete_old(child.propagation, functools.partial(self._check_not_taken, child))
+        if kept is not None:
+            return Body.of(await self._mark(child, kept))
+        return await self._executor.apply(child.resource, child.manifest, child.ownership, force=True)
 
     async def _create_once(self, child: _Child) -> Body:
         if (

@@ -9,7 +9,7 @@ from collections.abc import Coroutine, Iterable, Mapping, Sequence
 from typing import Any, Literal, TypeVar, cast, overload
 
 from opkit._core.api.body import Body
-from opkit._core.api.children import CreateOnly, Retained
+from opkit._core.api.children import CreateOnly, Recreated, Retained
 from opkit._core.api.protocol import PatchType, Propagation
 from opkit._core.api.selector import AnyLabelSelector
 from opkit._crd.objects import ResourceClass
@@ -198,7 +198,7 @@ class BlockingCluster:
     @overload
     def sync(
         self,
-        children: Iterable[Manifest | CreateOnly | Retained],
+        children: Iterable[Manifest | CreateOnly | Recreated | Retained],
         *,
         group: str | None = None,
         adopt: bool | None = None,
@@ -207,7 +207,7 @@ class BlockingCluster:
     @overload
     def sync(
         self,
-        children: Iterable[Manifest | CreateOnly | Retained | None] | Sequence[object],
+        children: Iterable[Manifest | CreateOnly | Recreated | Retained | None] | Sequence[object],
         *,
         group: str | None = None,
         adopt: bool | None = None,

@@ -618,8 +618,8 @@ class Manager:
             else None,
         )
         writer.set_lookup(watches.caches.get)
-        children.reports.post_event = lambda owner, message: runtime.events.post(
-            owner, "Adopted", message, action="Adopt", is_ours=True
+        children.reports.post_event = lambda owner, reason, action, message: runtime.events.post(
+            owner, reason, message, action=action, is_ours=True
         )
         self.leading.serve(runtime, watches)
         if runtime.queue_client is not None:

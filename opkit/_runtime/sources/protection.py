@@ -20,6 +20,7 @@ import weakref
 from collections.abc import Callable, Collection, Iterable, Iterator
 
 from opkit._core.api.body import Raw, finalizers, identity, is_deleting
+from opkit._core.api.children import IN_USE_INFIX
 from opkit._core.api.owner_references import deleting_owner
 from opkit._core.api.resource import TrackedResource
 from opkit._core.config.operator_name import dns_label
@@ -98,7 +99,7 @@ class Protector:
         `wake` queues the own finalizers of a terminating object, after a change in its use.
         """
         self._resource = resource
-        self._prefix = f"{dns_label(settings.name)}.in-use.{referring_kind}/"
+        self._prefix = f"{dns_label(settings.name)}{IN_USE_INFIX}{referring_kind}/"
         self._coordinator = coordinator
         self._settings = settings
         self._writer = writer

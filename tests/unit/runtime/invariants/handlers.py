@@ -79,6 +79,8 @@ def registry_of(pod):
             plural, name = world.plurals[part], f"{run.name}-{operator}-{part}"
             run.listed.append(name)
             child = manifest(plural, name, revision=str(run.body["spec"]["revision"]))
+            if part == "other":  # each revision needs a replacement
+                child = opkit.recreate({**child, "immutable": True, "data": child["metadata"]["annotations"]})
             yield opkit.create_only(child) if plural == "secrets" else child
 
     def call_service(run, seconds):

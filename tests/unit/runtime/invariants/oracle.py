@@ -324,7 +324,8 @@ class Oracle:
         is_orphaned = run.uid not in owners(old) or (uid in self._kept and is_going(owner))
         self.check(not is_orphaned, "2 (orphan)", f"{what}, which was orphaned")
         self.check(self._creators[uid] == operator or self._is_undefended(run, name), "2 (second operator)", what)
-        self.check(name not in run.listed, "2 (listed)", f"{what}, which it lists")
+        is_outdated = old.get("immutable") and old["data"]["revision"] != str(run.body["spec"]["revision"])
+        self.check(name not in run.listed or is_outdated, "2 (listed)", f"{what}, which it lists")
         seen, current = inputs(run.body, operator), inputs(owner, operator) if owner else {}
         changed = {key for key in seen if seen[key] != current.get(key)}
         earlier = self._runs[run.pod, run.name][-4:-1]

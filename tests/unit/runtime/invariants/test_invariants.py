@@ -12,7 +12,7 @@ from tests.unit.runtime.invariants.world import DEFAULTS, World
 SEEDS = seeds(80)
 
 
-@pytest.mark.rule("1.2", "1.17", "5.11", "7.28", "13.15", "13.21")
+@pytest.mark.rule("1.2", "1.17", "5.11", "7.28", "13.15", "13.21", "13.34")
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("defaults", DEFAULTS)
 @pytest.mark.full(keep=2)

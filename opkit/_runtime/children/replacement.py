@@ -1,0 +1,214 @@
+"""
+Delete a child that can't be updated, so that `cluster.sync` can create it again (rule 13.34).
+
+A deletion can't be undone. It needs a dry run of the creation, then reads of the child and of its owner, and it names
+the child's UID and resource version.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import functools
+from collections.abc import Callable
+
+from opkit._client.transport.retries import is_transient
+from opkit._core.api.body import Raw, finalizers, identity, is_deleting, metadata
+from opkit._core.api.protocol import Propagation, is_optional_request
+from opkit._core.api.resource import Resource
+from opkit._core.api.secret_errors import redact_marked
+from opkit._runtime.children import manifest_changes as changes
+from opkit._runtime.children import replacement_rules as rules
+from opkit._runtime.children.cross_namespace import CrossNamespaceChildren
+from opkit._runtime.children.executor import Executor
+from opkit._runtime.children.marks import Relation
+from opkit._runtime.children.owner_changes import check_unchanged
+from opkit._runtime.children.ownership import Ownership
+from opkit._runtime.children.parent import Parent
+from opkit._runtime.children.reports import describe
+from opkit._runtime.writer.writer import version_of
+from opkit.errors import AlreadyExists, ApiError, Conflict, NotFound, TemporaryError
+
+# Attempts to delete a child that keeps changing.
+_TRIES = 4
+
+# Seconds between the checks of a terminating child. A filter may reject the event of its deletion.
+_POLL_INTERVAL = 5.0
+
+# With the generated suffix, this fits the shortest limit on names: 52 characters for a CronJob.
+_NAME_PREFIX_LENGTH = 40
+
+
+class ChildTerminating(ApiError, TemporaryError):
+    """Report that a child can't be created again yet. As an `ApiError`, it does not delay other namespaces."""
+
+    def __init__(self, live: Raw) -> None:
+        message = f"waiting for {describe(live)} to be deleted, in order to create it again"
+        if names := finalizers(live):
+            message += f"; it has the finalizers {', '.join(names)}"
+        super().__init__(message, status=409, reason="Terminating")
+        self.delay = _POLL_INTERVAL
+
+
+@dataclasses.dataclass(eq=False, slots=True)
+class Replacement:
+    """Handle the rejected update of one child."""
+
+    parent: Parent
+    executor: Executor
+    resource: Resource
+    manifest: Raw
+    ownership: Ownership
+    rejection: ApiError
+
+    async def suggest(self) -> None:
+        """Name `opkit.recreate` in the rejection if it would help. A failed request only omits that."""
+        token = is_optional_request.set(True)
+        try:
+            live = await self.executor.get(self.resource, self.manifest)
+            if live and not self._why_kept(live, "orphan") and await self._creation_error() is None:
+                self._explain("To let cluster.sync() delete it and create it again, wrap it in opkit.recreate()")
+        except ApiError:
+            return
+        finally:
+            is_optional_request.reset(token)
+
+    async def delete_old(self, propagation: Propagation, check_not_taken: Callable[[Raw], None]) -> Raw | None:
+        """Return `None` once the old child is gone, or that child if it stays as it is. Raises `ApiError`."""
+        if (live := await self.executor.get(self.resource, self.manifest)) is None:
+            raise self.rejection  # the server has rejected a creation
+        uid = identity(live)
+        for tries_left in reversed(range(_TRIES)):
+            if is_deleting(live):
+                raise ChildTerminating(live)
+            check_not_taken(live)
+            if await self._is_from_manifest(live):
+                self.executor.state.reports.differs_from_unchanged(live, self.rejection)
+                return live
+            if await self._outlives_owner(live):  # an error would block the finalizer forever
+                self.executor.state.reports.orphaned_without_update(live, self.rejection)
+                return live
+            await self._check_evidence(live, propagation)
+            live = await self._adopted(live)
+            await self._check_owner(live)
+            try:
+                await self._delete(live, propagation)
+            except (Conflict, NotFound):
+                if not tries_left:
+                    raise
+            if (live := await self.executor.get(self.resource, self.manifest)) is None:
+                return None
+            if identity(live) != uid:
+                break
+        if is_deleting(live):
+            raise ChildTerminating(live)
+        raise Conflict(f"another client has created {describe(live)} while it was being replaced")
+
+    async def _is_from_manifest(self, live: Raw) -> bool:
+        """Return whether only admission has changed a child. Raises `ApiError` if its digest hides another change."""
+        is_unchanged = changes.has_same_digest(self.manifest, live)
+        if is_unchanged is None and not self._why_kept(live, "orphan"):
+            sent, admitted = await self._preview()
+            return bool(admitted and changes.would_be_recreated_as_it_is(sent, live, admitted, self.parent.manager))
+        if not is_unchanged:
+            return False
+        sent, admitted = await self._preview()
+        if admitted is None or not changes.differs_only_by_admission(sent, live, admitted):
+            raise self._refusal("its manifest has not changed. To have it created from that manifest, delete it")
+        return True
+
+    async def _outlives_owner(self, live: Raw) -> bool:
+        """Return whether a finalizer has listed a child that the deletion of its owner orphans."""
+        marks = self.ownership.marks_of(live, self.executor.state.author.operator)
+        if not is_deleting(self.parent.raw) or marks.keep is not None or marks.synced_for is Relation.NONE:
+            return False
+        return marks.controller is Relation.NONE or await self._is_orphan_deletion(self.parent.raw)
+
+    async def _is_orphan_deletion(self, owner: Raw) -> bool:
+        lifetime = CrossNamespaceChildren(self.parent, self.executor)
+        return is_deleting(owner) and await lifetime.read_propagation(owner) == "orphan"
+
+    async def _check_evidence(self, live: Raw, propagation: Propagation) -> None:
+        """Raise `ApiError` unless the child may be deleted, and its current manifest can then be created."""
+        if reason := self._why_kept(live, propagation):
+            raise self._refusal(reason)
+        if (error := await self._creation_error()) is not None:
+            if error.status == 422 and error.message in self.rejection.message:
+                raise self._refusal("the manifest is invalid for a new object too")
+            raise self._refusal(f"a dry run of its creation has failed: {error}")
+
+    async def _adopted(self, live: Raw) -> Raw:
+        """Adopt an orphaned or restored child, as its update would have done, and return it."""
+        operator = self.executor.state.author.operator
+        if self.ownership.marks_of(live, operator).controller is not Relation.OWNER:
+            live = await self.executor.mark(self.resource, live, self.ownership)
+        if self.ownership.marks_of(live, operator).controller is not Relation.OWNER:
+            raise self._refusal("it was orphaned")
+        return live
+
+    async def _check_owner(self, live: Raw) -> None:
+        """Raise `ApiError` if the manifest may be outdated, or the user keeps the children."""
+        parent = self.parent
+        owner = await self.executor.writer.refresh(parent.resource, parent.raw)
+        if await self._is_orphan_deletion(owner):
+            raise self._refusal("its owner is being deleted with --cascade=orphan")
+        check_unchanged(parent.raw, parent.own_writes, owner, live, self.executor.state.postponed)
+
+    def _why_kept(self, live: Raw, propagation: Propagation) -> str | None:
+        author = self.executor.state.author
+        marks = self.ownership.marks_of(live, author.operator)
+        reason = rules.why_kept(marks, self.ownership.options, author)
+        return reason or rules.why_risky(self.manifest, live, propagation)
+
+    async def _creation_error(self) -> ApiError | None:
+        """Return the error of a dry run, unless that is only about the name, which the server checks last."""
+        try:
+            await self._dry_run(await self.executor.writer.unset.omit(self.resource, self.manifest))
+        except AlreadyExists:
+            return None
+        except ApiError as error:
+            return error
+        return None  # the child was deleted meanwhile
+
+    async def _preview(self) -> tuple[Raw, Raw | None]:
+        """Return the manifest as it is sent, and what the server would store under a free name, if it accepts that."""
+        sent = await self.executor.writer.unset.omit(self.resource, self.manifest)
+        meta = dict(sent["metadata"])
+        meta["generateName"] = meta.pop("name")[:_NAME_PREFIX_LENGTH].rstrip("-.")
+        try:
+            return sent, await self._dry_run({**sent, "metadata": meta})
+        except ApiError as error:
+            if is_transient(error):
+                raise
+            return sent, None
+
+    async def _dry_run(self, body: Raw) -> Raw:
+        namespace = metadata(body).get("namespace")
+        create = functools.partial(
+            self.executor.server.create, self.resource, body, namespace, manager=self.parent.manager, dry_run=True
+        )
+        self.executor.writer.check_leading()
+        try:
+            return await self.executor.writer.cancellable(create)
+        except ApiError as error:
+            redact_marked(error, body)
+            raise
+
+    async def _delete(self, live: Raw, propagation: Propagation) -> None:
+        meta = metadata(live)
+        with self.executor.state.reports.replacement(live, self.parent.raw, self.rejection):
+            await self.executor.writer.delete(
+                self.resource,
+                meta["name"],
+                meta.get("namespace"),
+                uid=identity(live),
+                version=version_of(live),
+                propagation=propagation,
+                written_by=self.executor.written_by,
+            )
+
+    def _refusal(self, reason: str) -> ApiError:
+        self._explain(f"It is not recreated, because {reason}")
+        return self.rejection
+
+    def _explain(self, sentence: str) -> None:
+        self.rejection.message = f"{self.rejection.message.rstrip('. ')}. {sentence}"

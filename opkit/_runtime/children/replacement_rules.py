@@ -1,0 +1,70 @@
+"""Decide whether a child that can't be updated may be deleted and created again (rule 13.34). No I/O."""
+
+from __future__ import annotations
+
+from opkit._core.api.body import Raw, finalizers, metadata
+from opkit._core.api.children import IN_USE_INFIX
+from opkit._core.api.protocol import Propagation
+from opkit._runtime.apply.collisions import is_validation_error
+from opkit._runtime.children.decisions import ChildOptions, WriteAction, decide_write
+from opkit._runtime.children.marks import RETAINED, Marks, Relation
+from opkit._runtime.children.ownership import Author
+from opkit._runtime.writer.parse_errors import causes_of, is_parse_error
+from opkit.errors import ApiError
+
+
+def rejects_content(error: ApiError) -> bool:
+    """Return whether the server has parsed a manifest, and found the resulting object invalid."""
+    return error.status == 422 and not is_parse_error(error) and (is_validation_error(error) or not causes_of(error))
+
+
+def why_kept(marks: Marks, options: ChildOptions, author: Author) -> str | None:
+    """Return why an existing object must not be deleted for its owner, or `None` if it may."""
+    if options.holds_data:
+        return "deleting a claim, a volume, a Namespace or a CRD destroys the data in it"
+    if options.is_retained or marks.keep == RETAINED:
+        return "it is retained"
+    action = decide_write(marks, options, is_terminating=False)
+    is_recorded = marks.synced_for is Relation.OWNER
+    has_lost_owner = is_recorded and marks.controller is Relation.NONE and not marks.is_restored
+    if marks.keep is not None or has_lost_owner or action is WriteAction.RELEASE:
+        return "it was released"
+    # An adoption would also take an object that this owner has never had.
+    is_child = is_recorded or marks.synced_for is Relation.PREDECESSOR or marks.controller is Relation.OWNER
+    if not is_child or action not in (WriteAction.OWN, WriteAction.ADOPT):
+        return "it is not on record as this owner's child"
+    if marks.provenance is not None and marks.provenance.operator != author.operator:
+        return "another operator has synced it"
+    if marks.installation not in (None, author.installation):
+        return "it belongs to another installation"
+    if marks.has_second_owner:
+        return "it has a second owner"
+    return None
+
+
+def why_risky(manifest: Raw, live: Raw, propagation: Propagation) -> str | None:
+    """Return why a replacement could lose data, or fail in a way that a dry run does not show."""
+    if metadata(manifest).keys() & {"uid", "resourceVersion"}:
+        return "its manifest has a uid or a resourceVersion, which a new object can't have"
+    if any(IN_USE_INFIX in name for name in finalizers(live)):
+        return "it is protected while it is in use, so its deletion might never end"
+    kind = (manifest["apiVersion"], manifest["kind"])
+    if kind == ("apps/v1", "StatefulSet") and propagation != "orphan" and _deletes_claims(live):
+        return 'its persistentVolumeClaimRetentionPolicy would delete its claims, unless propagation is "orphan"'
+    if kind == ("v1", "Service") and _allocations(manifest) - _allocations(live):
+        return "a dry run does not show whether its new cluster IP or node port can be allocated"
+    return None
+
+
+def _deletes_claims(stateful_set: Raw) -> bool:
+    spec = stateful_set["spec"]
+    policy = spec.get("persistentVolumeClaimRetentionPolicy") or {}
+    return bool(spec.get("volumeClaimTemplates")) and policy.get("whenDeleted") == "Delete"
+
+
+def _allocations(service: Raw) -> set[object]:
+    """Return the cluster IPs and node ports that a Service names."""
+    spec = service.get("spec") or {}
+    node_ports = [port.get("nodePort") for port in spec.get("ports") or () if port]
+    named = {spec.get("clusterIP"), *(spec.get("clusterIPs") or ()), spec.get("healthCheckNodePort"), *node_ports}
+    return named - {None, 0, "", "None"}
