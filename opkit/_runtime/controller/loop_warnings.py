@@ -12,7 +12,7 @@ from opkit._core.bounded_dict import BoundedDict
 from opkit._core.counters import ControllerCounters
 from opkit._core.reconcile.report import Subject
 from opkit._core.safe_text import escape_line
-from opkit._runtime.observers.child_loops import REPEAT, Cause, ChildLoops, Loop
+from opkit._runtime.observers.child_loops import NAME, REPEAT, Cause, ChildLoops, Loop
 from opkit._runtime.observers.child_writes import ChildWrite, show
 from opkit._runtime.observers.observer import Observer
 
@@ -61,7 +61,8 @@ class LoopWarnings:
         self._stats.child_loop_writes[loop.cause.value] += 1
         message = _describe(self._name, write, loop)
         row = {"controller": self._name, "object": reference(owner), "cause": loop.cause.value, "message": message}
-        self._listed[uid, write.resource.kind_name, reference(write.response)] = (loop.ends, row)
+        name = "" if NAME in loop.paths else reference(write.response)
+        self._listed[uid, write.resource.kind_name, name] = (loop.ends, row)
         if not loop.is_warning_due:
             return
         self._observer.on_warning(uid, message)

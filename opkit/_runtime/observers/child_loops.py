@@ -40,6 +40,9 @@ MAX_GAP = 180.0
 REPEAT = 3600.0
 """The seconds until the same loop is reported again."""
 
+NAME: Path = ("metadata", "name")
+"""The changing field of a child that gets a new name in every run."""
+
 # A timestamp in a manifest stays the same for this many seconds.
 _SAME_TIMESTAMP = 1.0
 
@@ -88,6 +91,16 @@ class _Child:
 
 
 @dataclasses.dataclass(eq=False, slots=True)
+class _Discards:
+    """Count the runs that have deleted an unfinished child of one kind, which a new name in every run causes."""
+
+    count: int = 0
+    run: int = 0
+    inputs: int = 0
+    warned: dict[Cause, float] = dataclasses.field(default_factory=dict)
+
+
+@dataclasses.dataclass(eq=False, slots=True)
 class _Owner:
     """Record why an owner runs."""
 
@@ -101,6 +114,8 @@ class _Owner:
     inputs: int = 0
     """The number of runs that no child has triggered."""
     edits: int = 0
+    discards: dict[str, _Discards] = dataclasses.field(default_factory=dict)
+    """By kind: the children that the owner has written and then deleted, although only children have changed."""
 
 
 class ChildLoops:
@@ -171,6 +186,8 @@ class ChildLoops:
             child.run = owner.run
             if any(map(_is_finished, self._cached(write.resource, write.name or "", write.namespace))):
                 self._drop(child)
+            elif child.inputs == owner.inputs:
+                _count_discard(owner, owner.discards.setdefault(write.resource.kind_name, _Discards()))
 
     def note_write(self, uid: str, write: ChildWrite) -> Loop | None:
         """Record a create or an apply in a run of an owner, and return the loop that it continues, if any."""
@@ -181,6 +198,7 @@ class ChildLoops:
         paths = write.changed_paths()
         if not _has_effect(write, paths, child) or (child is None and not self._make_room()):
             return None
+        discards = owner.discards.get(write.resource.kind_name) if child is None else None
         child = child or _Child()
         now = self._now()
         digest = write.digest()
@@ -199,9 +217,10 @@ class ChildLoops:
         self._written.move_to_end(child)
         for cause in causes:
             if child.counts[cause] >= LIMITS[cause]:
-                if is_due := now - child.warned.get(cause, now - 2 * REPEAT) >= REPEAT:
-                    child.warned[cause] = now
-                return Loop(cause, paths, managers, is_due, ends)
+                return Loop(cause, paths, managers, _claim_warning(child.warned, cause, now), ends)
+        if discards is not None and discards.inputs == owner.inputs and discards.count >= LIMITS[Cause.MANIFEST]:
+            is_due = _claim_warning(discards.warned, Cause.MANIFEST, now)
+            return Loop(Cause.MANIFEST, [NAME], [], is_due, now + MAX_GAP)
         return None
 
     def forget(self, uid: str) -> None:
@@ -221,6 +240,21 @@ class ChildLoops:
         del self._owners[uid].children[name]
         if not self._owners[uid].children:
             del self._owners[uid]
+
+
+def _claim_warning(warned: dict[Cause, float], cause: Cause, now: float) -> bool:
+    """Return whether a warning is due, and record it if so."""
+    if is_due := cause not in warned or now - warned[cause] >= REPEAT:
+        warned[cause] = now
+    return is_due
+
+
+def _count_discard(owner: _Owner, discards: _Discards) -> None:
+    if discards.inputs != owner.inputs:
+        discards.count = 0
+    discards.count += discards.run != owner.run
+    discards.run = owner.run
+    discards.inputs = owner.inputs
 
 
 def _has_effect(write: ChildWrite, paths: Sequence[Path], child: _Child | None) -> bool:

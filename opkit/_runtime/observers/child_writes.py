@@ -9,6 +9,7 @@ from typing import Any
 import msgspec
 
 from opkit._core.api.body import Raw, metadata
+from opkit._core.api.marks import DIGEST_ANNOTATION, FIELDS_PREFIX
 from opkit._core.api.resource import Resource
 from opkit._kubemodel import field_sets
 
@@ -17,6 +18,9 @@ Path = tuple[str | int, ...]
 
 # A handler may have copied these from the stored object, where they change with every write.
 _STAMPS = frozenset({"uid", "resourceVersion", "generation", "creationTimestamp", "managedFields"})
+
+# These annotations only reflect changes of other fields.
+_DERIVED = (DIGEST_ANNOTATION, FIELDS_PREFIX)
 
 
 @dataclasses.dataclass(eq=False, slots=True)
@@ -59,7 +63,8 @@ class ChildWrite:
 
 def changes(old: Raw, new: Raw, manifest: Raw) -> list[Path]:
     """Return the differing fields of two bodies that a manifest sets, or that the newer body lacks."""
-    return list(_differences(_content(old), _content(new), manifest, ()))
+    paths = _differences(_content(old), _content(new), manifest, ())
+    return [path for path in paths if not str(path[-1]).startswith(_DERIVED)]
 
 
 def show(path: Path) -> str:

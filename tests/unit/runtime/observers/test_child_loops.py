@@ -90,6 +90,44 @@ def test_random_checksum_is_reported_once(start, loops, requeue_after):
     assert not op.list("events")
 
 
+@pytest.mark.parametrize("path", ["metadata.name", "spec.template.spec.containers[0].image"])
+def test_job_that_every_run_replaces_is_reported_once(start, loops, path):
+    runs = itertools.count()
+
+    def children(spec):
+        token = min(next(runs), 40)  # each deletion triggers the next run, so the test must end the loop
+        child = job(template={"spec": {"containers": [{"name": "main", "image": "a"}], "restartPolicy": "Never"}})
+        if path == "metadata.name":
+            child["metadata"]["name"] = f"setup-{token}"
+        else:
+            child["spec"]["template"]["spec"]["containers"][0]["image"] = f"work:{token}"
+        return [opkit.recreate(child)]
+
+    op = start(children, owns=["jobs.batch"])
+    for _ in range(40):
+        op.modify_status(("jobs", op.list("jobs")[0].name), {"active": 1})
+        op.advance(1)
+    (warning,) = loops()
+    assert "Job default/setup" in warning and f"changing: {path}. " in warning
+
+
+@pytest.mark.parametrize("plural", ["pods", "jobs"])
+def test_pool_with_new_names_is_no_loop(start, loops, plural):
+    wanted = {"number": 0}
+
+    def children(spec):
+        child = job() if plural == "jobs" else manifest("v1", "Pod", "", spec=POD)
+        return [opkit.create_only({**child, "metadata": {"name": f"worker-{wanted['number']}"}})]
+
+    op = start(children, owns=["pods", "jobs.batch"])
+    status = {"phase": "Succeeded"} if plural == "pods" else {"conditions": [{"type": "Complete", "status": "True"}]}
+    for number in range(30):
+        wanted["number"] = number + 1
+        op.modify_status((plural, f"worker-{number}"), status)
+        op.advance(1)
+    assert [child.name for child in op.list(plural)] == ["worker-30"] and not loops()
+
+
 def test_occasional_edit_does_not_hide_a_random_checksum(start, loops):
     op = start(lambda spec: [deployment(checksum=secrets.token_hex())])
     for size in range(2, 8):
