@@ -74,6 +74,7 @@ nav:
   - Guides:
       - docs/guides/handlers.md
       - docs/guides/children.md
+      - docs/guides/charts.md
       - docs/guides/other-objects.md
       - docs/guides/external-services.md
       - docs/guides/typed-resources.md
@@ -136,6 +137,7 @@ nav:
       - Buckets: samples/buckets/README.md
       - Webhooks and two versions: samples/versioned/README.md
       - Route proxy: samples/route_proxy/README.md
+      - Add-on: samples/addon/README.md
       - ConfigMap mirror: samples/configmap_mirror/README.md
       - From kopf: samples/from_kopf/README.md
       - With the kubernetes client: samples/with_kubernetes_client/README.md

@@ -51,8 +51,8 @@ SPARE = {
 
 
 def test_every_sample_is_covered():
-    # See test_buckets.py, test_database.py, test_route_proxy.py and test_generated_webhooks.py.
-    elsewhere = ("buckets", "database", "route_proxy", "versioned")
+    # See test_addon.py, test_buckets.py, test_database.py, test_route_proxy.py and test_generated_webhooks.py.
+    elsewhere = ("addon", "buckets", "database", "route_proxy", "versioned")
     assert {path.parent.name for path in SAMPLES.glob("*/handlers.py")} == {*SPARE, *elsewhere}
 
 

@@ -50,6 +50,7 @@ def test_the_operator_of_a_page_reconciles_its_example(own_server, tmp_path, mon
 @pytest.mark.parametrize(
     "sample",
     [
+        "addon",
         *("configmap_mirror", "from_kopf", "minimal", "route_proxy", "webapp", "with_kubernetes_client", "with_pykube"),
         *(pytest.param(sample, marks=pytest.mark.kube_version(">=1.25")) for sample in ("buckets", "database")),
     ],

@@ -1,5 +1,6 @@
 """Test that each sample compiles, runs, and has manifests for its resources."""
 
+import shutil
 import subprocess
 import sys
 
@@ -50,6 +51,8 @@ def test_sample_has_a_crd_and_an_object_for_each_resource(sample):
 
 @pytest.mark.full(keep=1)
 def test_sample_runs_on_an_embedded_server(sample):
+    if (sample / "chart").exists() and not shutil.which("helm"):
+        pytest.skip("it needs Helm; tests/e2e/kube/test_addon.py runs it with the prepared one")
     command = [sys.executable, "-m", "opkit", "run", str(sample / "handlers.py"), "--embedded", "--until-idle"]
     result = subprocess.run(
         [*command, *(f"--apply={file}" for file in manifest_files(sample))], capture_output=True, text=True, timeout=60

@@ -1,0 +1,118 @@
+"""Test the add-on sample. A recording of `helm template` replaces Helm."""
+
+import json
+import subprocess
+from pathlib import Path
+from unittest.mock import Mock
+
+import pytest
+
+import opkit
+
+HERE = Path(__file__).parent
+OUTPUT = (HERE / "helm_output.txt").read_text()
+ADDON = ("addons", "site")
+CRD = ("customresourcedefinitions", "pages.site.example.org")
+SETUP = ("jobs", "site-setup")
+
+
+def printed(stdout, status=0, stderr=""):
+    return subprocess.CompletedProcess("helm", status, stdout, stderr)
+
+
+def without(kind):
+    return "\n".join(json.dumps(manifest) for manifest in opkit.load_manifests(OUTPUT) if manifest["kind"] != kind)
+
+
+@pytest.fixture
+def helm(monkeypatch):
+    helm = Mock(return_value=printed(OUTPUT))
+    monkeypatch.setattr(subprocess, "run", helm)
+    return helm
+
+
+@pytest.fixture
+def op(event_injector, helm):
+    op = event_injector(HERE / "handlers.py")
+    op.delete(CRD)  # the injector has installed one for each kind in `owns=`
+    op.apply(HERE / "manifests/addon.yaml")
+    op.settle()
+    return op
+
+
+def ready_condition(op):
+    return next(condition for condition in op.get(ADDON).status["conditions"] if condition["type"] == "Ready")
+
+
+def test_the_chart_is_installed_without_its_test(op):
+    assert op.get("pages", "site").spec == {"title": "Welcome"}
+    assert op.exists("services", "site")
+    assert not op.exists("pods", "site-test")
+
+
+def test_the_addon_is_ready_after_the_rollout_and_the_hook(op):
+    op.make_ready(("deployments", "site"))
+    op.settle()
+    assert ready_condition(op)["message"] == "Waiting for Job site-setup"
+    op.make_ready(SETUP)
+    op.settle()
+    assert ready_condition(op)["status"] == "True"
+
+
+def test_helm_gets_only_the_declared_values(op, helm):
+    op.modify(ADDON, {"spec": {"replicaCount": 0, "image": "other", "chart": "/etc"}})
+    op.settle()
+    assert json.loads(helm.call_args.kwargs["input"]) == {"replicaCount": 0, "title": "Welcome"}
+    assert str(HERE / "chart") in helm.call_args.args[0]
+
+
+def test_an_object_that_the_chart_drops_is_pruned(op, helm):
+    helm.return_value = printed(without("Page"))
+    op.modify(ADDON, {"spec": {"title": None}})
+    op.settle()
+    assert not op.exists("pages", "site")
+
+
+@pytest.mark.parametrize(
+    ("outcome", "message"),
+    [
+        (printed("", 1, "Error: parse error"), "parse error"),
+        (printed(without("Service"), -9), "helm template failed"),
+        (subprocess.TimeoutExpired("helm", 60), "timed out"),
+    ],
+    ids=["error", "killed", "timeout"],
+)
+def test_a_failure_of_helm_prunes_nothing(op, helm, outcome, message):
+    helm.side_effect = [outcome]
+    op.modify(ADDON, {"spec": {"title": "Hello"}})
+    op.drain()
+    assert message in ready_condition(op)["message"]
+    assert op.exists("services", "site")
+
+
+def test_the_hook_runs_again_only_when_it_changes(op, helm):
+    first = op.get(SETUP)
+    assert "ttlSecondsAfterFinished" not in first.spec
+    op.make_ready(SETUP)
+    op.restart()
+    op.settle()
+    assert op.get(SETUP).uid == first.uid
+    helm.return_value = printed(OUTPUT.replace("busybox:1.37", "busybox:1.38"))
+    op.restart()
+    op.settle()
+    assert op.get(SETUP).uid != first.uid
+
+
+def test_the_crd_and_the_claim_outlive_the_addon(op):
+    op.add("pages", "of-a-user")
+    op.delete(ADDON)
+    op.settle()
+    assert not op.exists("deployments", "site")
+    assert op.exists("persistentvolumeclaims", "site")
+    assert [page.name for page in op.list("pages")] == ["of-a-user"]
+
+
+def test_schema(event_injector, helm):
+    op = event_injector(HERE / "handlers.py")
+    op.delete(CRD)
+    op.check_schema(HERE / "manifests/addon.yaml")
