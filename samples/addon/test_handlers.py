@@ -115,4 +115,17 @@ def test_the_crd_and_the_claim_outlive_the_addon(op):
 def test_schema(event_injector, helm):
     op = event_injector(HERE / "handlers.py")
     op.delete(CRD)
-    op.check_schema(HERE / "manifests/addon.yaml")
+    # The CRD is retained, and has one owner.
+    op.check_schema(HERE / "manifests/addon.yaml", allow=["leftover", "collision"])
+
+
+def test_only_an_addon_with_the_same_name_gets_the_crd_back(op):
+    op.delete(ADDON)
+    op.settle()
+    op.add("addons", "other", spec={})
+    op.drain()
+    assert isinstance(op.calls()[-1].error, opkit.AlreadyOwned)
+    op.delete(("addons", "other"))
+    op.apply(HERE / "manifests/addon.yaml")
+    op.settle()
+    assert op.exists("pages", "site")
