@@ -110,24 +110,23 @@ def test_the_installation_reaches_the_owners_of_every_replica(replicas, registry
     assert len(group.calls()) == before + 8
 
 
-def test_an_installation_is_noticed_without_the_permission_to_watch_crds(event_injector, registry):
+@pytest.mark.parametrize(("status", "runs"), [(404, 1), (500, 0)])
+def test_only_the_end_of_a_404_counts_as_an_installation(event_injector, registry, status, runs):
+    """Without the permission to watch CRDs, only the watch of the kind shows that it was missing."""
+
     @opkit.reconcile(APPS, owns=[ROUTES], registry=registry)
     async def reconcile():
         pass
 
     op = event_injector(registry)
-    for verb in ("list", "watch"):
-        op.fail(verb, "customresourcedefinitions").times(1000, status=403)
-    op.restart()
-    definition = op.get(*CRD).spec
     op.add("apps", "a")
     op.settle()
-    op.delete(CRD)
-    op.advance(120)
+    op.fail("list", "routes").times(5, status=status)
+    op.restart()
+    op.drain()
     before = len(op.calls())
-    op.add(*CRD, spec=definition)
     op.advance(300)
-    assert len(op.calls()) == before + 1
+    assert len(op.calls()) == before + runs
 
 
 def test_a_start_with_the_crd_in_place_reconciles_once(event_injector, registry):
