@@ -129,7 +129,7 @@ def recreate(manifest: object, *, propagation: Propagation = "background") -> Re
 
 def recreate(manifest: object, *, propagation: Propagation = "background") -> Recreated | None:
     """
-    Let `cluster.sync` delete a child and create it again if its manifest changes an immutable field.
+    Let `cluster.sync` delete a child and create it again if it can't be updated to a changed manifest.
 
     The child is deleted only if the API server rejects the update as invalid, and a dry run shows that the manifest can
     be created. An unchanged manifest replaces nothing. Retained, released and create-only children, claims, volumes,

@@ -9,6 +9,8 @@ from collections.abc import Awaitable, Sequence
 
 from opkit._client.transport.retries import is_version_on_create
 from opkit._core.api.body import Raw, identity, reference
+from opkit._core.api.children import annotation_of
+from opkit._core.api.marks import DIGEST_ANNOTATION
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.safe_text import escape_line
 from opkit._runtime.apply.recovery import Rejection, Step, next_step
@@ -158,6 +160,8 @@ class AttemptLoop:
 
     def _warn_of_admission(self, sent: Raw, response: Raw) -> None:
         """Warn now, because the apply that reverts a change by admission looks like any edit of the manifest."""
+        if annotation_of(sent, DIGEST_ANNOTATION) is not None:
+            return  # `opkit.recreate` has its own warning
         resource = self.request.resource
         key = (resource.kind, self.request.manager)
         if key not in self.state.warned_of_admission and (paths := changed_by_admission(resource, sent, response)):

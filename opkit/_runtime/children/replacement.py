@@ -37,6 +37,9 @@ _POLL_INTERVAL = 5.0
 # With the generated suffix, this fits the shortest limit on names: 52 characters for a CronJob.
 _NAME_PREFIX_LENGTH = 40
 
+_BINDINGS = {("rbac.authorization.k8s.io", "rolebindings"), ("rbac.authorization.k8s.io", "clusterrolebindings")}
+_REVIEWS = Resource("authentication.k8s.io", "v1", "selfsubjectreviews", "SelfSubjectReview", namespaced=False)
+
 
 class ChildTerminating(ApiError, TemporaryError):
     """Report that a child can't be created again yet. As an `ApiError`, it does not delay other namespaces."""
@@ -135,6 +138,17 @@ class Replacement:
             if error.status == 422 and error.message in self.rejection.message:
                 raise self._refusal("the manifest is invalid for a new object too")
             raise self._refusal(f"a dry run of its creation has failed: {error}")
+        if self.resource.kind_key in _BINDINGS and rules.binds(live, await self._own_user()):
+            raise self._refusal("it applies to the operator itself, which might then lack the permission to create it")
+
+    async def _own_user(self) -> Raw:
+        """Return the operator's user name and groups, or nothing before Kubernetes 1.28. Raises `ApiError`."""
+        review = {"apiVersion": _REVIEWS.api_version, "kind": _REVIEWS.kind}
+        request = functools.partial(self.executor.server.create, _REVIEWS, review, None)
+        try:
+            return dict((await self.executor.writer.cancellable(request))["status"]["userInfo"])
+        except NotFound:
+            return {}
 
     async def _adopted(self, live: Raw) -> Raw:
         """Adopt an orphaned or restored child, as its update would have done, and return it."""

@@ -9,6 +9,7 @@ from opkit._runtime.apply.collisions import is_validation_error
 from opkit._runtime.children.decisions import ChildOptions, WriteAction, decide_write
 from opkit._runtime.children.marks import RETAINED, Marks, Relation
 from opkit._runtime.children.ownership import Author
+from opkit._runtime.children.retention import HELM_POLICY_ANNOTATION, is_kept_only_by_helm
 from opkit._runtime.writer.parse_errors import causes_of, is_parse_error
 from opkit.errors import ApiError
 
@@ -46,14 +47,30 @@ def why_risky(manifest: Raw, live: Raw, propagation: Propagation) -> str | None:
     """Return why a replacement could lose data, or fail in a way that a dry run does not show."""
     if metadata(manifest).keys() & {"uid", "resourceVersion"}:
         return "its manifest has a uid or a resourceVersion, which a new object can't have"
+    if is_kept_only_by_helm(live):
+        return f"it has the annotation {HELM_POLICY_ANNOTATION}: keep"
     if any(IN_USE_INFIX in name for name in finalizers(live)):
         return "it is protected while it is in use, so its deletion might never end"
     kind = (manifest["apiVersion"], manifest["kind"])
     if kind == ("apps/v1", "StatefulSet") and propagation != "orphan" and _deletes_claims(live):
         return 'its persistentVolumeClaimRetentionPolicy would delete its claims, unless propagation is "orphan"'
     if kind == ("v1", "Service") and _allocations(manifest) - _allocations(live):
-        return "a dry run does not show whether its new cluster IP or node port can be allocated"
+        return "only a real request shows whether its new cluster IP or node port can be allocated"
     return None
+
+
+def binds(binding: Raw, user: Raw) -> bool:
+    """Return whether a role binding applies to a user, other than as one of all authenticated users."""
+    names = {("User", user.get("username"))} | {("Group", group) for group in user.get("groups") or ()}
+    names.discard(("Group", "system:authenticated"))
+    for subject in binding.get("subjects") or ():
+        name = (subject["kind"], subject["name"])
+        if subject["kind"] == "ServiceAccount":
+            namespace = subject.get("namespace") or metadata(binding).get("namespace")
+            name = ("User", f"system:serviceaccount:{namespace}:{subject['name']}")
+        if name in names:
+            return True
+    return False
 
 
 def _deletes_claims(stateful_set: Raw) -> bool:

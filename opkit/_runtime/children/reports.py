@@ -138,7 +138,9 @@ class Reports:
 
     def replacement(self, child: Raw, owner: Raw, rejection: ApiError) -> contextlib.AbstractContextManager[None]:
         """Report that the write in the block deletes a child in order to create it again."""
-        message = f"Recreating {describe(child)}, because {_rejected_fields(rejection)} can't be updated."
+        message = (
+            f"Recreating {describe(child)}, because the server rejects its update of {_rejected_fields(rejection)}."
+        )
         return self._reporting(owner, "Recreated", "Recreate", message)
 
     @contextlib.contextmanager

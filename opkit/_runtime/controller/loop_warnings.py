@@ -89,15 +89,16 @@ def _describe(controller: str, write: ChildWrite, loop: Loop) -> str:
         return (
             f"{start} it keeps being deleted, and created again. If it should run once, remove its "
             "ttlSecondsAfterFinished, or record in the status that it has run and stop listing it. Otherwise, stop "
-            "the client that deletes it."
+            "the client or the handler that deletes it."
         )
     if loop.cause is Cause.MANIFEST:
         return (
             f"{start} its manifest differs in every run, although only children have changed. Fields that keep "
             f"changing: {fields or 'unknown'}. Generate a random value or a timestamp only once: use "
-            "opkit.create_only(), or read the stored value."
+            "opkit.create_only(), or read the stored value. This is harmless if the manifest follows other children "
+            "on purpose."
         )
-    other = f"the field manager {_listed(loop.managers)}" if loop.managers else "another client or another owner"
+    other = f"the field manager {_listed(loop.managers)}" if loop.managers else "another owner, a client or a patch"
     return (
         f"{start} {other} keeps changing what the handler applies. Fields that keep changing: "
         f"{fields or 'unknown, because the object is not cached'}. Leave those fields out of the manifest, or stop "

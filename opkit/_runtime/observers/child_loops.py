@@ -114,6 +114,8 @@ class _Owner:
     inputs: int = 0
     """The number of runs that no child has triggered."""
     edits: int = 0
+    rolls_pods: bool = False
+    """Whether a run has changed a Pod template, so that the changes of mapped Pods follow from its own writes."""
     discards: dict[str, _Discards] = dataclasses.field(default_factory=dict)
     """By kind: the children that the owner has written and then deleted, although only children have changed."""
 
@@ -147,7 +149,8 @@ class ChildLoops:
         child = owner.children.get(_name_in(change.body))
         # A Pod that has finished its work is news to its pool, as an edit is.
         has_finished = _may_be_finished_pod(change.body)
-        if has_finished or (child is None and not _is_owned(change.body, uid)):
+        is_input = has_finished or (child is None and not _is_owned(change.body, uid))
+        if is_input and not (owner.rolls_pods and _is_grandchild(change.body, uid)):
             owner.next_reason = _Reason.EDIT
         elif owner.next_reason is not _Reason.EDIT:
             owner.next_reason = _Reason.CHILD
@@ -211,6 +214,7 @@ class ChildLoops:
             paths = changes(child.manifest, write.manifest, write.manifest)
         ends = now + max(MAX_GAP, 2 * (now - child.at))
         _remember(owner, child, write, digest, now)
+        owner.rolls_pods = owner.rolls_pods or any(path[:2] == ("spec", "template") for path in paths)
         self._owners[uid] = owner
         owner.children[name] = child
         self._written[child] = (uid, name)
@@ -286,14 +290,15 @@ def _causes(owner: _Owner, child: _Child, write: ChildWrite, digest: int, manage
         return []
     is_same_manifest = digest == child.digest
     is_new_object = child.uid != identity(write.response)
+    has_same_inputs = owner.inputs == child.inputs and owner.reason is _Reason.CHILD
     if is_new_object and child.own_verb != "delete":
-        # Without a watch, nothing shows whether a Pod had finished.
-        is_repair = owner.reason is _Reason.SCHEDULE and is_same_manifest and write.resource.kind_key != ("", "pods")
-        return [Cause.DELETION] if owner.reason is _Reason.CHILD or is_repair else []
+        return [Cause.DELETION] if owner.reason is _Reason.CHILD else []
+    if is_same_manifest and child.own_verb is not None:  # the handler undoes its own write
+        return [Cause.DELETION if is_new_object else Cause.FIGHT] if has_same_inputs else []
     causes = []
-    if (managers and owner.reason is not _Reason.EDIT) or (is_same_manifest and child.own_verb is None):
+    if is_same_manifest or (managers and owner.reason is not _Reason.EDIT):
         causes.append(Cause.FIGHT)
-    if not is_same_manifest and owner.inputs == child.inputs and owner.reason is _Reason.CHILD:
+    if not is_same_manifest and has_same_inputs:
         causes.append(Cause.MANIFEST)
     return causes
 
@@ -322,6 +327,11 @@ def _name_in(body: Raw) -> _Name:
 
 def _is_owned(body: Raw, owner: str) -> bool:
     return labeled_owner_of(body) == owner or any(found.get("uid") == owner for found in references_of(body))
+
+
+def _is_grandchild(body: Raw, owner: str) -> bool:
+    """Return whether an object is one that a workload's rollout creates, and not the owner's own child."""
+    return body.get("kind") in ("Pod", "ReplicaSet") and not _is_owned(body, owner)
 
 
 def _may_be_finished_pod(body: Raw) -> bool:

@@ -6,7 +6,7 @@ import pytest
 
 import opkit
 from tests.support.client import eventually
-from tests.support.immutable_cases import KEPT, OWNS, REPLACED
+from tests.support.immutable_cases import KEPT, OWNS, REPLACED, binding
 
 from .test_drift import THINGS, errors, named, path_of
 
@@ -67,3 +67,12 @@ def test_children_stay_if_their_replacement_could_fail_or_lose_data(api, things,
             before = uid_of(api, things, name, old)
             assert reason in want(things, name, new)
             assert uid_of(api, things, name, old) == before
+
+
+@pytest.mark.kube_version(">=1.28")
+def test_the_operators_own_binding_stays(api, things, registry, running):
+    review = api.post("/apis/authentication.k8s.io/v1/selfsubjectreviews", {}).ok(201)
+    subjects = [{"kind": "User", "name": review["status"]["userInfo"]["username"]}]
+    with running(registry):
+        assert want(things, "own", {**binding("admin"), "subjects": subjects}) == ""
+        assert "applies to the operator itself" in want(things, "own", {**binding("edit"), "subjects": subjects})

@@ -178,6 +178,7 @@ def test_a_create_only_child_stays(scene):
         ({"annotations": {"opkit/keep": "true"}}, "it was released"),
         ({"ownerReferences": None}, "it was released"),
         ({"labels": {"opkit/installation": "second"}}, "another installation"),
+        ({"annotations": {"helm.sh/resource-policy": "keep"}}, "resource-policy"),
         ({"finalizers": ["other.in-use.apps.example.com/default"]}, "in use"),
     ],
 )
@@ -362,6 +363,21 @@ def test_the_digest_of_a_manifest_is_a_stored_format(scene):
     assert op.get(CONFIG).annotations["opkit/digest"] == "a38b2f9347dd59a1"
     scene.change(config("a"))
     assert "opkit/digest" not in op.get(CONFIG).annotations
+
+
+def test_the_generated_permissions_allow_a_replacement(registry, event_injector):
+    opkit.rbac("clusterroles.rbac.authorization.k8s.io", verbs=["bind"], registry=registry)
+
+    @opkit.reconcile(*APPS, owns=["rolebindings.rbac.authorization.k8s.io"], registry=registry)
+    async def reconcile(spec, cluster):
+        await cluster.sync([opkit.recreate(binding(spec["role"]))])
+
+    op = event_injector(registry, production_rbac=True)
+    op.add(*APP, spec={"role": "admin"})
+    op.settle()
+    op.modify(APP, {"spec": {"role": "view"}})
+    op.settle()
+    assert op.get("rolebindings", "web")["roleRef"]["name"] == "view"
 
 
 def test_an_unknown_propagation_is_rejected():

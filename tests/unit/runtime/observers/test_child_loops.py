@@ -128,6 +128,50 @@ def test_pool_with_new_names_is_no_loop(start, loops, plural):
     assert [child.name for child in op.list(plural)] == ["worker-30"] and not loops()
 
 
+def test_random_checksum_is_reported_although_its_pods_are_mapped(start, registry, loops):
+    opkit.secondary("pods", of=APPS, registry=registry)(lambda labels: labels.get("shop"))
+    op = start(lambda spec: [deployment(checksum=secrets.token_hex())])
+    for number in range(20):
+        report_progress(op)
+        op.add({**manifest("v1", "Pod", "", spec=POD), "metadata": {"name": f"p{number}", "labels": {"shop": "shop"}}})
+    assert len(loops()) == 1
+
+
+def test_fight_with_the_handlers_own_patch_is_reported(event_injector, registry, loops):
+    @opkit.reconcile(APPS, owns=["deployments.apps"], registry=registry)
+    async def reconcile(cluster):
+        await cluster.sync([deployment()])
+        await cluster.patch("deployments.apps", "web", None, {"spec": {"replicas": 2}})
+
+    op = event_injector(registry)
+    op.add(APPS, "shop")
+    for _ in range(20):
+        report_progress(op)
+    (warning,) = loops()
+    assert "spec.replicas" in warning and "patch" in warning
+
+
+def test_child_that_is_created_and_pruned_in_turn_is_reported(start, loops):
+    runs = itertools.count()
+    config = manifest("v1", "ConfigMap", "flag")
+    op = start(lambda spec: [deployment(), config if next(runs) % 2 else None], owns=["deployments.apps", "configmaps"])
+    for _ in range(20):
+        report_progress(op)
+    (warning,) = loops()
+    assert "ConfigMap default/flag: it keeps being deleted" in warning
+
+
+def test_scheduled_job_with_a_ttl_is_no_loop(start, loops):
+    due = []
+    op = start(lambda spec: [due.pop()] if due else [], owns=["jobs.batch"], requeue_after=3600)
+    for _ in range(20):
+        due.append(job(ttlSecondsAfterFinished=0))
+        op.advance(3601)
+        op.delete(("jobs", "setup"))
+        op.drain()
+    assert not loops()
+
+
 def test_occasional_edit_does_not_hide_a_random_checksum(start, loops):
     op = start(lambda spec: [deployment(checksum=secrets.token_hex())])
     for size in range(2, 8):
