@@ -21,7 +21,8 @@ _Path = tuple[str | int, ...]
 
 def with_digest(manifest: Raw) -> Raw:
     """Return a manifest with a digest of its fields. That omits what a restore changes: the namespace and owners."""
-    text = json.dumps(content_of(omit_all(manifest)), sort_keys=True)
+    # The write reports a value that is not JSON, with its field.
+    text = json.dumps(content_of(omit_all(manifest)), sort_keys=True, default=repr)
     digest = hashlib.sha256(text.encode()).hexdigest()[:_DIGEST_LENGTH]
     meta = manifest["metadata"]
     annotations = {**(meta.get("annotations") or {}), DIGEST_ANNOTATION: digest}

@@ -380,6 +380,11 @@ def test_the_generated_permissions_allow_a_replacement(registry, event_injector)
     assert op.get("rolebindings", "web")["roleRef"]["name"] == "view"
 
 
+def test_a_value_that_is_not_json_is_reported_with_its_field(scene):
+    scene.start(opkit.recreate(config(b"bytes")))
+    assert "data.value of ConfigMap default/web" in scene.error()
+
+
 def test_an_unknown_propagation_is_rejected():
     with pytest.raises(ValueError, match="'background', 'foreground', 'orphan', not 'Orphan'"):
         opkit.recreate(config("a"), propagation="Orphan")
