@@ -93,5 +93,6 @@ def test_each_installation_of_a_crd_is_noticed(site, tmp_path):
             wait_for_route(site, "missing", name)
             define(site, "routes", "Route", "other.io")
             wait_for_route(site, "applied", name)
-            assert site.kubectl("get", "routes", "-o", "name").split() == [f"route.other.io/{name}"]
+            # An earlier owner gets its route back too, if the watch has noticed that the CRD was gone.
+            assert f"route.other.io/{name}" in site.kubectl("get", "routes", "-o", "name").split()
             site.kubectl("delete", "crd", "routes.other.io")
