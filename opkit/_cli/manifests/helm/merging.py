@@ -121,7 +121,8 @@ def _children(variants: Variants, render: Callable[[Any, Variants], list[str]]) 
             lines[-1:] = ["{{- else }}", *block, "{{- end }}"]
         else:
             lines += [f"{{{{- if {_condition(cases, variants)} }}}}", *block, "{{- end }}"]
-        otherwise = [] if cases == otherwise else [case for case in variants if case not in cases]
+        covered = set(cases)
+        otherwise = [] if cases == otherwise else [case for case in variants if case not in covered]
     return lines
 
 
