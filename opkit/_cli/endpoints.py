@@ -9,28 +9,31 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import datetime
 import functools
 import importlib.util
+import logging
 from collections.abc import AsyncIterator, Callable, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol
 
 import click
 
+from opkit._cli.deployment_options.table import REVIEWED, SELF_SIGNED
 from opkit._cli.failure import Failure
 from opkit._cli.reload.worker import current_dev_child
 from opkit._cli.supervisor.membership import current_worker
 from opkit._endpoints.server.address import Address, is_loopback, parse_address, parse_url
-from opkit._files import reader
 
 if TYPE_CHECKING:
+    from ssl import SSLContext
+
     from opkit._endpoints.server.listeners import Listener
     from opkit._endpoints.server.routes import RouteGroup
     from opkit._endpoints.status.authentication import Authenticator, TokenCheck
     from opkit._runtime.operator import Operator
 
-# The --ui-token value that selects TokenReview. Write `./kubernetes` for a file of that name.
-_REVIEWED = "kubernetes"
+logger = logging.getLogger("opkit.metrics")
 
 
 class RouteProvider(Protocol):
@@ -45,8 +48,8 @@ class RouteProvider(Protocol):
     def triggers(self, token: str) -> RouteGroup:
         """Return the HTTP routes that trigger a reconcile, protected by a bearer token."""
 
-    def token_reviewer(self) -> TokenCheck:
-        """Return a function that authenticates a bearer token with a Kubernetes TokenReview."""
+    def token_reviewer(self, url: str) -> TokenCheck:
+        """Return a function that asks the API server whether a bearer token's user may get a non-resource URL."""
 
     def state(self, authenticator: Authenticator) -> RouteGroup:
         """Return the routes of the status API and the web UI."""
@@ -73,10 +76,10 @@ class OperatorRoutes:
 
         return trigger_server.route_group(self._operator, token)
 
-    def token_reviewer(self) -> TokenCheck:
+    def token_reviewer(self, url: str) -> TokenCheck:
         from opkit._endpoints.status.token_review import ReviewCache, Reviewer
 
-        return ReviewCache(Reviewer(self._operator))
+        return ReviewCache(Reviewer(self._operator, url))
 
     def state(self, authenticator: Authenticator) -> RouteGroup:
         from opkit._endpoints.dashboard import routes
@@ -92,7 +95,7 @@ class _EnabledEndpoint:
     option: str
     address: Address
     group: Callable[[RouteProvider], RouteGroup]
-    certificates: Path | None = None
+    certificates: Path | SSLContext | None = None
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -142,7 +145,16 @@ def endpoint_options(function: Callable[..., Any]) -> Callable[..., Any]:
         "--metrics", metavar="ADDRESS", help="Serve Prometheus metrics at /metrics on this address, e.g. :8080."
     )
     @click.option(
-        "--metrics-tls", metavar="DIR", help="A directory with tls.crt and tls.key, to serve --metrics over HTTPS."
+        "--metrics-tls",
+        metavar="DIR",
+        help="A directory with tls.crt and tls.key, or `auto` for a self-signed certificate, to serve --metrics over "
+        "HTTPS.",
+    )
+    @click.option(
+        "--metrics-token",
+        metavar="FILE",
+        help="A file with the bearer token for --metrics, or `kubernetes` to accept the cluster tokens of users who "
+        "may get /metrics.",
     )
     @click.option(
         "--trigger",
@@ -172,6 +184,7 @@ def endpoint_options(function: Callable[..., Any]) -> Callable[..., Any]:
         liveness: str | None,
         metrics: str | None,
         metrics_tls: str | None,
+        metrics_token: str | None,
         trigger: str | None,
         trigger_token: str | None,
         ui: str | None,
@@ -185,7 +198,7 @@ def endpoint_options(function: Callable[..., Any]) -> Callable[..., Any]:
         with _as_usage_error():
             requested = (
                 *_health(liveness),
-                *_metrics(metrics, metrics_tls),
+                *_metrics(metrics, metrics_tls, metrics_token),
                 *_triggers(trigger, trigger_token),
                 *_web_ui(ui, ui_tls, ui_token, ui_name),
             )
@@ -209,23 +222,57 @@ def _health(url: str | None) -> Iterator[_EnabledEndpoint]:
         yield _EnabledEndpoint("--liveness", address, lambda provider: provider.health(path))
 
 
-def _metrics(address: str | None, certificates: str | None) -> Iterator[_EnabledEndpoint]:
-    if certificates is not None and address is None:
-        raise ValueError("--metrics-tls only works with --metrics ADDRESS")
-    if address is not None:
-        if importlib.util.find_spec("prometheus_client") is None:
-            raise ValueError("--metrics needs prometheus-client: pip install prometheus-client")
-        folder = Path(certificates) if certificates is not None else None
-        yield _EnabledEndpoint(
-            "--metrics", parse_address(address, "--metrics"), lambda provider: provider.metrics(), folder
-        )
+def _metrics(address: str | None, certificates: str | None, token_from: str | None) -> Iterator[_EnabledEndpoint]:
+    if address is None:
+        for option, value in (("--metrics-tls", certificates), ("--metrics-token", token_from)):
+            if value is not None:
+                raise ValueError(f"{option} only works with --metrics ADDRESS")
+        return
+    if importlib.util.find_spec("prometheus_client") is None:
+        raise ValueError("--metrics needs prometheus-client: pip install prometheus-client")
+    place = parse_address(address, "--metrics")
+    tls = _metrics_certificates(certificates) if certificates is not None else None
+    if token_from is None:
+        yield _EnabledEndpoint("--metrics", place, lambda provider: provider.metrics(), tls)
+        return
+    from opkit._endpoints.metrics.access import with_authentication
+    from opkit._endpoints.status.authentication import Authenticator
+    from opkit._endpoints.status.token_file import TokenFile
+    from opkit._endpoints.status.token_review import METRICS_URL
+
+    token_file = TokenFile(token_from) if token_from != REVIEWED else None
+
+    def group(provider: RouteProvider) -> RouteGroup:
+        if token_from == REVIEWED and tls is None and not is_loopback(place.host):
+            logger.warning(
+                "Cluster tokens for the metrics at %s cross the network unencrypted; add --metrics-tls.", place
+            )
+        check_token = token_file or provider.token_reviewer(METRICS_URL)
+        return with_authentication(provider.metrics(), Authenticator(check_token=check_token))
+
+    yield _EnabledEndpoint("--metrics", place, group, tls)
+
+
+def _metrics_certificates(source: str) -> Path | SSLContext:
+    """Return the directory that `--metrics-tls` names, or a TLS context with a new certificate."""
+    # Earlier releases took `auto` for a directory.
+    if source != SELF_SIGNED or Path(source, "tls.crt").exists():
+        return Path(source)
+    if importlib.util.find_spec("cryptography") is None:
+        raise ValueError("--metrics-tls auto needs cryptography: run `pip install cryptography`, or name a directory")
+    from opkit._endpoints.webhooks import pki
+
+    now = datetime.datetime.now(datetime.UTC)
+    return pki.tls_context(pki.new_leaf(pki.new_ca(now), ["localhost"], now))
 
 
 def _triggers(address: str | None, token_file: str | None) -> Iterator[_EnabledEndpoint]:
     if address is not None:
         if token_file is None:
             raise ValueError("--trigger needs --trigger-token FILE: a file with the token that callers have to send")
-        token = _read_token(token_file)
+        from opkit._endpoints.status.token_file import read_token
+
+        token = read_token(token_file)
         yield _EnabledEndpoint(
             "--trigger", parse_address(address, "--trigger"), lambda provider: provider.triggers(token)
         )
@@ -244,27 +291,20 @@ def _web_ui(
             f"--ui {address} is not a loopback address, so it needs authentication: add --ui-token "
             "FILE or --ui-token kubernetes"
         )
-    is_reviewed = token_from == _REVIEWED
-    token = _read_token(token_from) if token_from is not None and not is_reviewed else None
+    from opkit._endpoints.status.token_file import read_token
+
+    is_reviewed = token_from == REVIEWED
+    token = read_token(token_from) if token_from is not None and not is_reviewed else None
     folder = Path(certificates) if certificates is not None else None
 
     def group(provider: RouteProvider) -> RouteGroup:
         from opkit._endpoints.status.authentication import Authenticator
+        from opkit._endpoints.status.token_review import STATUS_URL
 
-        check_token = provider.token_reviewer() if is_reviewed else None
+        check_token = provider.token_reviewer(STATUS_URL) if is_reviewed else None
         return provider.state(Authenticator(names, token, check_token=check_token, has_tls=folder is not None))
 
     yield _EnabledEndpoint("--ui", place, group, folder)
-
-
-def _read_token(file: str) -> str:
-    try:
-        token = reader.read_token(file)
-    except OSError as error:
-        raise ValueError(f"cannot read the token from {file}: {error.strerror}") from error
-    if not token:
-        raise ValueError(f"the file {file} contains no token")
-    return token
 
 
 @contextlib.asynccontextmanager

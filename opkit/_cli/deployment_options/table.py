@@ -17,6 +17,12 @@ from opkit._cli.namespaces import namespace_list
 from opkit._core.config.operator_name import lease_name
 from opkit._core.config.settings import LeaderElectionMode
 
+REVIEWED = "kubernetes"
+"""The value of `--metrics-token` and `--ui-token` that selects TokenReview. `./kubernetes` is a file of that name."""
+
+SELF_SIGNED = "auto"
+"""The value of `opkit run --metrics-tls` that makes the operator generate a certificate."""
+
 _MODES = [mode.word for mode in LeaderElectionMode if mode is not LeaderElectionMode.CUSTOM]
 _ISSUERS = ["auto", "cert-manager"]
 _GLOB = r"[-a-z0-9*?!\[\]]"
@@ -25,6 +31,9 @@ _WATCHED = rf"{LABEL}|{_GLOB}*[*?!\[]{_GLOB}*|({_GLOB}+,)*!{_GLOB}+(,{_GLOB}+)*"
 _ROLE_MODES = ["none", "auto", "always"]
 _SOURCE = rf"{LABEL}|[0-9a-fA-F:.]+/[0-9]{{1,3}}"
 _SOURCES = {"type": "array", "items": matching(_SOURCE)}
+_TOKEN_SOURCE = rf"{REVIEWED}|(/\.?[-\w][-.\w]*){{2,}}"
+# A Secret that is mounted at one of these directories would hide files that the operator needs.
+_IN_USED_DIRECTORY = r"/(app|bin|lib|opt|tmp|usr(/local)?|var|(var/)?run(/secrets)?|etc(/(metrics|webhook)-tls)?)/[^/]+"
 
 
 def _label_problem(name: str) -> str | None:
@@ -45,6 +54,19 @@ def _source_problem(source: str) -> str | None:
         except ValueError as error:
             return f"is not a valid CIDR ({error}); write it as in 10.0.0.0/24"
     return None
+
+
+def _token_problem(source: str) -> str | None:
+    if re.fullmatch(_TOKEN_SOURCE, source, re.ASCII) and not re.fullmatch(_IN_USED_DIRECTORY, source):
+        return None
+    return (
+        "is neither `kubernetes` nor an absolute path in a directory of its own, at which a Secret can be mounted; "
+        "write it as in /etc/metrics-token/token"
+    )
+
+
+def _certificate_problem(folder: str) -> str | None:
+    return "is not a mount path; --metrics-token alone selects that certificate" if folder == SELF_SIGNED else None
 
 
 def _split_at_commas(_context: click.Context, _option: click.Parameter, values: tuple[str, ...]) -> tuple[str, ...]:
@@ -214,6 +236,7 @@ METRICS_TLS = Option(
     str,
     "Serve metrics over HTTPS, with a certificate mounted at this path.",
     click_arguments={"metavar": "DIR"},
+    check=_certificate_problem,
     field="metrics_tls",
     helm=HelmValue(
         "monitoring.tls",
@@ -221,6 +244,26 @@ METRICS_TLS = Option(
         False,
         "Serve metrics over HTTPS. Create the Secret <Deployment's name>-metrics-tls with tls.crt, tls.key and ca.crt.",
     ),
+)
+METRICS_TOKEN = Option(
+    "metrics-token",
+    str,
+    "Serve metrics over HTTPS, and require a bearer token: `kubernetes` for a cluster token, or the path at which to "
+    "mount the token in the Secret NAME-metrics-token. Empty for none.",
+    click_arguments={"metavar": "FILE|kubernetes"},
+    check=_token_problem,
+    field="metrics_token",
+    affects_rbac=True,
+    is_argument=True,
+    helm=HelmValue(
+        "monitoring.token",
+        {**matching(f"({_TOKEN_SOURCE})?"), "not": matching(_IN_USED_DIRECTORY)},
+        "",
+        "Require a token for the metrics: kubernetes for a cluster token, which needs ClusterRoles, or a path such as\n"
+        "/etc/metrics-token/token for the key `token` of your Secret <Deployment's name>-metrics-token.\n"
+        "Both use HTTPS. Without tls, the certificate is self-signed, and Prometheus does not verify it.",
+    ),
+    when_dropped="serves its metrics without authentication",
 )
 NO_CREATE_NAMESPACE = Option("no-create-namespace", bool, "Omit the Namespace, because it already exists.")
 USER_ROLES = Option(

@@ -1,4 +1,4 @@
-"""Compare the user roles and the NetworkPolicy with those that were generated in a directory before."""
+"""Compare the user roles, the metrics reader and the NetworkPolicy with those generated in a directory before."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from opkit._cli.deployment_options import table
 from opkit._cli.deployment_options.record import Option
 from opkit._cli.manifests import folder, network_policy, option_changes
 from opkit._cli.manifests.installation import Installation
-from opkit._cli.manifests.manifests import KUSTOMIZATION, MARK, NETWORK_POLICY, USER_ROLES
+from opkit._cli.manifests.manifests import KUSTOMIZATION, MARK, MONITORING, NETWORK_POLICY, RBAC, USER_ROLES
 from opkit._cli.manifests.user_roles import AGGREGATE_TO
 from opkit._cli.manifests.webhook_changes import MALFORMED
 from opkit._core.api.body import Raw
@@ -33,9 +33,18 @@ def notes(target: Path, files: Mapping[str, str], stale: list[Path], installatio
         with contextlib.suppress(*MALFORMED):
             previous = _objects(text, name)
             yield from option_changes.dropped(installation.with_options(_options_of(previous)), installation)
-            kept = set(map(_for_kubectl, _objects(files.get(name, ""), name)))
-            for gone in sorted(set(map(_for_kubectl, previous)) - kept):
-                yield f"an object has left {name}, but stays in effect until you run: kubectl delete {gone}"
+            yield from _removed_objects(name, previous, files)
+    for name in (RBAC, MONITORING):
+        text = folder.read(target / name) or ""
+        if name in files and ":metrics-reader" in text and not installation.reviews_metrics_tokens:
+            with contextlib.suppress(*MALFORMED):
+                yield from _removed_objects(name, _objects(text, name), files)
+
+
+def _removed_objects(name: str, previous: list[Raw], files: Mapping[str, str]) -> Iterator[str]:
+    kept = set(map(_for_kubectl, _objects(files.get(name, ""), name)))
+    for gone in sorted(set(map(_for_kubectl, previous)) - kept):
+        yield f"an object has left {name}, but stays in effect until you run: kubectl delete {gone}"
 
 
 def _objects(text: str, name: str) -> list[Raw]:

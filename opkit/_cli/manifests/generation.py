@@ -6,7 +6,7 @@ import dataclasses
 from collections.abc import Callable, Iterable, Sequence
 
 from opkit._cli.failure import Failure
-from opkit._cli.manifests import crd_sizes, escalation, kopf_needs, never_called, webhook_notes
+from opkit._cli.manifests import crd_sizes, escalation, kopf_needs, metrics_access, never_called, webhook_notes
 from opkit._cli.manifests import observed as from_record
 from opkit._cli.manifests.image import BuildContext
 from opkit._cli.manifests.installation import Installation
@@ -80,6 +80,7 @@ class Generation:
             write_lines(self.leftover_conversions())
         if self.part.includes(Part.OPERATOR):
             write_lines(webhook_notes.notes(self.plan, self.kinds, self.installation))
+            write_lines(f"# {note}" for note in metrics_access.notes(self.installation, self.source.folder))
         return manifests
 
     def _owner_reference_notes(self, rules: _Rules) -> Iterable[str]:
@@ -114,9 +115,9 @@ class Generation:
         """Return a line for each request in `--observed` that no RBAC rule allows."""
         if self.usage is None or self.plan.kopf_handlers:
             return []
-        # The rule for the certificate's Secret must not hide that a handler reads other Secrets.
-        without_certificate = dataclasses.replace(self.installation, webhook_certs=None)
-        rules = rules_for(self.plan, without_certificate, self.usage, self.kinds)
+        # The rules for the certificate's Secret and for token reviews must not hide a handler's own requests.
+        without_endpoints = dataclasses.replace(self.installation, webhook_certs=None, metrics_token=None)
+        rules = rules_for(self.plan, without_endpoints, self.usage, self.kinds)
         return list(missing_rule_messages(self.usage, rules))
 
     def rules_of(self, installation: Installation) -> _Rules:

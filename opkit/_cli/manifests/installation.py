@@ -5,12 +5,13 @@ from __future__ import annotations
 import dataclasses
 import enum
 import hashlib
+import posixpath
 import re
 from collections.abc import Mapping
 from typing import Any
 
 from opkit._cli.deployment_options.record import Option
-from opkit._cli.deployment_options.table import LEASE_NAMESPACE
+from opkit._cli.deployment_options.table import LEASE_NAMESPACE, REVIEWED
 from opkit._core.api.body import Raw
 from opkit._core.config.settings import LeaderElectionMode
 
@@ -51,6 +52,8 @@ class Installation:
     lease: str | None = None
     metrics_tls: str | None = None
     """The path in the container at which the metrics certificate is mounted."""
+    metrics_token: str | None = None
+    """`kubernetes`, or the path in the container of the token for the metrics."""
     is_namespace_named: bool = False
     """Whether the user chose the operator's namespace, in which case other workloads may share it."""
     webhook_certs: Certificates | None = None
@@ -121,6 +124,21 @@ class Installation:
     def metrics_secret(self) -> str:
         """Return the name of the Secret with the metrics certificate. The user creates it, e.g. with cert-manager."""
         return f"{self.name}-metrics-tls"
+
+    @property
+    def reviews_metrics_tokens(self) -> bool:
+        """Return whether the API server decides who may read the metrics."""
+        return self.metrics_token == REVIEWED
+
+    @property
+    def metrics_token_file(self) -> tuple[str, str] | None:
+        """Return the directory and the name of the mounted token for the metrics, if there is one."""
+        return posixpath.split(self.metrics_token) if self.metrics_token and not self.reviews_metrics_tokens else None
+
+    @property
+    def metrics_token_secret(self) -> str:
+        """Return the name of the Secret with the token that Prometheus sends: a generated one, or the user's."""
+        return f"{self.name}-metrics-reader" if self.reviews_metrics_tokens else f"{self.name}-metrics-token"
 
     @property
     def webhook_name(self) -> str:

@@ -7,7 +7,7 @@ import enum
 from collections.abc import Iterable, Sequence
 
 from opkit._cli.deployment_options import table
-from opkit._cli.manifests import crd_sizes, network_policy, user_roles, webhooks
+from opkit._cli.manifests import crd_sizes, metrics_access, network_policy, user_roles, webhooks
 from opkit._cli.manifests.installation import Installation
 from opkit._cli.manifests.kinds import Kinds, RbacKind
 from opkit._cli.manifests.kopf_needs import watched_kinds
@@ -106,6 +106,8 @@ class Manifests:
                 found[NETWORK_POLICY] = [network_policy.policy(installation)]
         if part.includes(Part.RBAC):
             found[RBAC] = [account(installation), *roles(installation, self._rules)]
+            if installation.reviews_metrics_tokens:
+                found[RBAC].append(metrics_access.reader_role(installation))
             if self.user_roles:
                 found[USER_ROLES] = self.user_roles
         if part is Part.MONITORING or (part is Part.ALL and monitored):

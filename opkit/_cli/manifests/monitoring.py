@@ -15,6 +15,7 @@ from typing import Any
 import yaml
 
 from opkit._cli.manifests.installation import Installation
+from opkit._cli.manifests.metrics_access import reader_account
 from opkit._cli.manifests.workload import METRICS_PORT
 from opkit._core.api.body import Raw
 
@@ -25,7 +26,9 @@ _METRIC = re.compile(r"\b((?:opkit|controller_runtime|workqueue|leader_election)
 
 
 def monitoring(installation: Installation) -> Iterator[Raw]:
-    """Yield the Service, the ServiceMonitor and the PrometheusRule."""
+    """Yield the Service, the ServiceMonitor with its credentials, and the PrometheusRule."""
+    if installation.reviews_metrics_tokens:
+        yield from reader_account(installation)
     metadata = installation.metadata(installation.namespace)
     service = {**metadata, "name": installation.metrics_service}
     # On Kubernetes 1.20, server-side apply needs the protocol.
@@ -40,13 +43,21 @@ def monitoring(installation: Installation) -> Iterator[Raw]:
             # This makes the `job` label the operator's name.
             "jobLabel": "app.kubernetes.io/name",
             "selector": {"matchLabels": installation.selector},
-            "endpoints": [{"port": "metrics", **_scheme(installation)}],
+            "endpoints": [{"port": "metrics", **_scheme(installation), **_authorization(installation)}],
         },
     }
     yield {"apiVersion": _API, "kind": "PrometheusRule", "metadata": metadata, "spec": {"groups": alerts(installation)}}
 
 
+def _authorization(installation: Installation) -> Raw:
+    credentials = {"name": installation.metrics_token_secret, "key": "token"}
+    return {"authorization": {"type": "Bearer", "credentials": credentials}} if installation.metrics_token else {}
+
+
 def _scheme(installation: Installation) -> Raw:
+    if installation.metrics_tls is None and installation.metrics_token:
+        # Each pod generates its own certificate, so there is no CA to verify it with.
+        return {"scheme": "https", "tlsConfig": {"insecureSkipVerify": True}}
     if installation.metrics_tls is None:
         return {"scheme": "http"}
     authority = {"secret": {"name": installation.metrics_secret, "key": "ca.crt"}}

@@ -9,6 +9,7 @@ from opkit._cli.manifests.rules import RoleScope, Rule
 from opkit._core.api.body import Raw
 
 _GROUP = "rbac.authorization.k8s.io"
+RBAC_API = f"{_GROUP}/v1"
 
 
 def account(installation: Installation) -> Raw:
@@ -19,18 +20,23 @@ def account(installation: Installation) -> Raw:
 
 def roles(installation: Installation, rules: Mapping[RoleScope, Sequence[Rule]]) -> Iterator[Raw]:
     """Yield a Role and RoleBinding for each namespace, and a ClusterRole and its binding for cluster-wide rules."""
-    subject = {"kind": "ServiceAccount", "name": installation.account_name, "namespace": installation.namespace}
     for scope, found in rules.items():
         kind = "ClusterRole" if scope is None else "Role"
         metadata = {**installation.metadata(scope), "name": installation.role_name}
-        yield {"apiVersion": f"{_GROUP}/v1", "kind": kind, "metadata": metadata, "rules": policy_rules(found)}
-        yield {
-            "apiVersion": f"{_GROUP}/v1",
-            "kind": f"{kind}Binding",
-            "metadata": metadata,
-            "roleRef": {"apiGroup": _GROUP, "kind": kind, "name": installation.role_name},
-            "subjects": [subject],
-        }
+        role = {"apiVersion": RBAC_API, "kind": kind, "metadata": metadata, "rules": policy_rules(found)}
+        yield role
+        yield binding(role, installation.account_name, installation.namespace)
+
+
+def binding(role: Raw, account_name: str, namespace: str) -> Raw:
+    """Return the binding of a Role or ClusterRole to a ServiceAccount."""
+    return {
+        "apiVersion": RBAC_API,
+        "kind": f"{role['kind']}Binding",
+        "metadata": role["metadata"],
+        "roleRef": {"apiGroup": _GROUP, "kind": role["kind"], "name": role["metadata"]["name"]},
+        "subjects": [{"kind": "ServiceAccount", "name": account_name, "namespace": namespace}],
+    }
 
 
 def policy_rules(rules: Iterable[Rule]) -> list[Raw]:

@@ -100,6 +100,9 @@ def rules_for(
     if resources.problems:
         raise RegistrationError(resources.problems)
     _add_installation(rules, installation)
+    if installation.reviews_metrics_tokens:
+        rules.add("authentication.k8s.io", "tokenreviews", ("create",), at=(None,))
+        rules.add("authorization.k8s.io", "subjectaccessreviews", ("create",), at=(None,))
     if installation.webhook_certs is Certificates.AUTO:
         _add_certificates(rules, plan, installation)
     if plan.kopf_handlers:

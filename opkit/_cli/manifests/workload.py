@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from opkit._aliases.commands import in_legacy_form
-from opkit._cli.deployment_options.table import LEASE, METRICS_TLS, NO_CREATE_NAMESPACE, OPTIONS
+from opkit._cli.deployment_options.table import LEASE, METRICS_TLS, NO_CREATE_NAMESPACE, OPTIONS, SELF_SIGNED
 from opkit._cli.manifests.installation import Certificates, Installation
 from opkit._core.api.body import Raw
 from opkit._core.api.namespace_patterns import matches
@@ -107,6 +107,10 @@ def _pod(installation: Installation) -> Raw:
     volumes: list[Raw] = [{"name": "tmp", "emptyDir": {}}]
     if installation.metrics_tls is not None:
         volumes.append({"name": "metrics-tls", "secret": {"secretName": installation.metrics_secret}})
+    if installation.metrics_token_file:
+        _, file = installation.metrics_token_file
+        secret = {"secretName": installation.metrics_token_secret, "items": [{"key": "token", "path": file}]}
+        volumes.append({"name": "metrics-token", "secret": secret})
     if installation.webhook_certs is Certificates.CERT_MANAGER:
         volumes.append({"name": "webhook-tls", "secret": {"secretName": installation.webhook_tls_secret}})
     return {
@@ -131,6 +135,10 @@ def _container(installation: Installation) -> Raw:
     mounts: list[Raw] = [{"name": "tmp", "mountPath": "/tmp"}]
     if installation.metrics_tls is not None:
         mounts.append({"name": "metrics-tls", "mountPath": installation.metrics_tls, "readOnly": True})
+    if installation.metrics_token_file:
+        # The whole directory, because the kubelet never updates a `subPath`.
+        folder, _ = installation.metrics_token_file
+        mounts.append({"name": "metrics-token", "mountPath": folder, "readOnly": True})
     if installation.webhook_certs is Certificates.CERT_MANAGER:
         mounts.append({"name": "webhook-tls", "mountPath": _WEBHOOK_TLS, "readOnly": True})
     has_webhooks = installation.webhook_certs is not None
@@ -178,7 +186,7 @@ def _arguments(installation: Installation) -> Iterator[str]:
     # Probes and scrapes use the pod's address, which may be IPv4 or IPv6.
     yield f"--liveness=http://*:{HEALTH_PORT}/healthz"
     yield f"--metrics=*:{METRICS_PORT}"
-    yield from METRICS_TLS.arguments(installation.metrics_tls)
+    yield from METRICS_TLS.arguments(installation.metrics_tls or (SELF_SIGNED if installation.metrics_token else None))
     yield f"--ui=127.0.0.1:{UI_PORT}"
     if installation.webhook_certs is not None:
         yield f"--webhook=*:{WEBHOOK_PORT}"

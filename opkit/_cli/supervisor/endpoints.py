@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import dataclasses
+import functools
 import json
 import os
 import urllib.parse
@@ -21,7 +22,7 @@ from opkit._endpoints.dashboard.routes import route_group as dashboard_routes
 from opkit._endpoints.server.certificates import reads
 from opkit._endpoints.server.routes import RouteGroup
 from opkit._endpoints.status import token_review
-from opkit._endpoints.status.authentication import Authenticator, Rejection, TokenCheck
+from opkit._endpoints.status.authentication import INVALID_TOKEN, Authenticator, Rejection, TokenCheck
 from opkit._endpoints.status.explain import UnknownObject
 from opkit._endpoints.status.objects import NUMBER, Query
 from opkit._endpoints.trigger_server import BUSY, TriggerResult
@@ -76,15 +77,17 @@ class MergedRoutes:
         # Prefer a process that knows the object over the others' 404 responses.
         return min(found, default=BUSY, key=lambda one: (one.status != 202, one.status != 503))
 
-    def token_reviewer(self) -> TokenCheck:
+    def token_reviewer(self, url: str) -> TokenCheck:
         """
         Return a function that authenticates a bearer token with a TokenReview, sent by the first child that responds.
         """
-        return token_review.ReviewCache(self._review)
+        return token_review.ReviewCache(functools.partial(self._review, url))
 
-    async def _review(self, token: str) -> Rejection | None:
+    async def _review(self, url: str, token: str) -> Rejection | None:
+        if not token.isascii():
+            return INVALID_TOKEN  # it may not be encodable in a header
         for child in self._children:
-            response = await child.request(token_review.PATH, token=token)
+            response = await child.request(f"{token_review.PATH}?url={url}", token=token)
             if response is not None and response.status == 200:
                 found = json.loads(response.body)
                 return (found[0], found[1]) if found is not None else None

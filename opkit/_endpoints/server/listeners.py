@@ -45,7 +45,7 @@ class Listener:
         return " and ".join(endpoint.group.name for endpoint in self.endpoints)
 
     @property
-    def certificates(self) -> Path | None:
+    def certificates(self) -> Path | ssl.SSLContext | None:
         return self.endpoints[0].certificates
 
 
@@ -117,9 +117,9 @@ async def opened(listeners: Sequence[Listener]) -> AsyncIterator[list[Address]]:
 @contextlib.asynccontextmanager
 async def _open(listener: Listener) -> AsyncIterator[Address]:
     async with contextlib.AsyncExitStack() as stack:
-        context = None
-        if listener.certificates is not None:
-            certificates = load_certificates(listener.certificates)
+        context = listener.certificates
+        if isinstance(context, Path):
+            certificates = load_certificates(context)
             context = certificates.context
             await stack.enter_async_context(certificates.reloading())
         runner = await stack.enter_async_context(serving([endpoint.group for endpoint in listener.endpoints]))

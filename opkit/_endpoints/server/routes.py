@@ -11,6 +11,8 @@ from typing import TYPE_CHECKING
 from opkit._endpoints.server.address import Address
 
 if TYPE_CHECKING:
+    from ssl import SSLContext
+
     from aiohttp.web import RouteDef
 
 
@@ -39,5 +41,5 @@ class HttpEndpoint:
     """The option that enabled the endpoint, such as `--metrics`, for error messages."""
     address: Address
     group: RouteGroup
-    certificates: Path | None = None
-    """The directory with `tls.crt` and `tls.key`; `None` for plain HTTP."""
+    certificates: Path | SSLContext | None = None
+    """The directory with `tls.crt` and `tls.key`, or a fixed TLS context; `None` for plain HTTP."""

@@ -1,8 +1,8 @@
 """
-Authenticate requests to the status API.
+Authenticate requests to the status API and for the metrics.
 
-The `Host` header must be allowed, which prevents DNS rebinding. If a token is configured, a request also needs that
-bearer token or a session cookie, and wrong tokens are rate-limited.
+For the status API, the `Host` header must be allowed, which prevents DNS rebinding. If a token is configured, a request
+also needs that bearer token or a session cookie, and wrong tokens are rate-limited.
 
 A session maps a random cookie to the token that a browser signed in with; the token is checked again on each request.
 Sessions are kept in memory, so a restart ends them.
@@ -81,6 +81,7 @@ is valid.
 """
 
 INVALID_TOKEN: Rejection = 401, "invalid token"
+_NO_TOKEN: Rejection = 401, "a bearer token is needed"
 
 
 class Authenticator:
@@ -101,7 +102,7 @@ class Authenticator:
         credentials are required.
         """
         self._names = {name.lower() for name in names}
-        self._check_token = check_token if token is None else _static_token_check(token)
+        self._check_token = check_token if token is None else static_token_check(token)
         self._sessions = Sessions(has_tls=has_tls)
         self._wrong: BoundedDict[str, collections.deque[float]] = BoundedDict(_MAX_CLIENTS)
         self._locks: weakref.WeakValueDictionary[str, asyncio.Lock] = weakref.WeakValueDictionary()
@@ -124,8 +125,21 @@ class Authenticator:
         if (token := _bearer(headers)) is None:
             # Stale cookies are not rate-limited: they cannot be guessed, and an open tab keeps sending them.
             token = self._sessions.token(headers, now)
-            return (401, "a bearer token is needed") if token is None else await self._check_token(token, now)
+            return _NO_TOKEN if token is None else await self._check_token(token, now)
         return await self._check(self._check_token, token, _rate_limit_key(caller), now)
+
+    async def check_scrape(self, headers: Mapping[str, str], caller: str, now: float) -> Rejection | None:
+        """
+        Check only a request's bearer token. Return the status and reason to reject it with, or `None`.
+
+        Prometheus names a pod's IP address as the host, and must not be locked out by others behind the same proxy.
+        """
+        assert self._check_token is not None
+        if not (token := _bearer(headers)):
+            return _NO_TOKEN
+        # One at a time, so that no client can occupy all concurrent reviews.
+        async with self._locks.setdefault(_rate_limit_key(caller), asyncio.Lock()):
+            return await self._check_token(token, now)
 
     def cookie(self, headers: Mapping[str, str], now: float) -> str | None:
         """
@@ -151,7 +165,7 @@ class Authenticator:
         self._wrong.renew(caller, collections.deque(maxlen=_MAX_FAILURES)).append(now)
 
 
-def _static_token_check(token: str) -> TokenCheck:
+def static_token_check(token: str) -> TokenCheck:
     """Return a function that accepts only this static bearer token."""
     right = token.encode()
 

@@ -1,9 +1,9 @@
 """
-Authenticate and authorize the bearer tokens of status API clients through the Kubernetes API server.
+Authenticate and authorize the bearer tokens of status API and metrics clients through the Kubernetes API server.
 
-A TokenReview identifies the user, and a SubjectAccessReview checks the verb `get` on the non-resource URL `/opkit`.
-Neither changes the cluster, so replicas that are not the leader may send them too. Results are cached to limit the load
-on the API server.
+A TokenReview identifies the user, and a SubjectAccessReview checks the verb `get` on the non-resource URL `/opkit`
+or `/metrics`. Neither changes the cluster, so replicas that are not the leader may send them too. Results are cached to
+limit the load on the API server.
 """
 
 from __future__ import annotations
@@ -35,7 +35,11 @@ PATH = "/review"
 _TOKENS = Resource("authentication.k8s.io", "v1", "tokenreviews", kind="TokenReview", namespaced=False)
 _ACCESS = Resource("authorization.k8s.io", "v1", "subjectaccessreviews", kind="SubjectAccessReview", namespaced=False)
 
-_PERMISSION = {"path": "/opkit", "verb": "get"}
+STATUS_URL = "/opkit"
+METRICS_URL = "/metrics"
+
+# The endpoint and the option of each non-resource URL, for the log.
+_ENDPOINTS = {STATUS_URL: ("status API", "--ui-token"), METRICS_URL: ("metrics", "--metrics-token")}
 
 # The timeout in seconds for both reviews. It is shorter than the supervisor's request timeout.
 _TIMEOUT = 4.0
@@ -60,8 +64,10 @@ valid.
 class Reviewer:
     """Check bearer tokens by sending a TokenReview and a SubjectAccessReview through an operator's API client."""
 
-    def __init__(self, operator: Operator) -> None:
+    def __init__(self, operator: Operator, url: str = STATUS_URL) -> None:
         self._operator = operator
+        self._url = url
+        self._endpoint, self._option = _ENDPOINTS[url]
         self._last_error: str | None = None
 
     async def __call__(self, token: str) -> Rejection | None:
@@ -72,10 +78,10 @@ class Reviewer:
             return _UNCONNECTED
         try:
             async with asyncio.timeout(_TIMEOUT):
-                refused = await _reviewed(cluster, token)
+                refused = await _reviewed(cluster, token, self._url)
         except NotFound:
             self._log_failure(
-                "the API server has no TokenReview or SubjectAccessReview API; use --ui-token FILE instead"
+                f"the API server has no TokenReview or SubjectAccessReview API; use {self._option} FILE instead"
             )
         except ApiError as error:
             self._log_failure(error.message or str(error))
@@ -92,22 +98,20 @@ class Reviewer:
         log.
         """
         if reason != self._last_error:
-            logger.warning("Cannot review a status API token with the API server: %s", reason)
+            logger.warning("Cannot review a %s token with the API server: %s", self._endpoint, reason)
         self._last_error = reason
 
 
-async def _reviewed(cluster: ClusterApi, token: str) -> Rejection | None:
+async def _reviewed(cluster: ClusterApi, token: str, url: str) -> Rejection | None:
     found = await _create_review(cluster, _TOKENS, {"token": token})
     if not found.get("authenticated"):
         return INVALID_TOKEN
     user = found.get("user") or {}
     who = {"user": user.get("username", ""), **{key: user[key] for key in ("uid", "groups", "extra") if key in user}}
-    if (await _create_review(cluster, _ACCESS, {**who, "nonResourceAttributes": _PERMISSION})).get("allowed"):
+    permission = {"path": url, "verb": "get"}
+    if (await _create_review(cluster, _ACCESS, {**who, "nonResourceAttributes": permission})).get("allowed"):
         return None
-    return 403, (
-        f"{who['user']} is not authorized: the user needs the RBAC verb {_PERMISSION['verb']} on the "
-        f"non-resource URL {_PERMISSION['path']}"
-    )
+    return 403, f"{who['user']} is not authorized: the user needs the RBAC verb get on the non-resource URL {url}"
 
 
 async def _create_review(cluster: ClusterApi, kind: Resource, spec: dict[str, Any]) -> dict[str, Any]:
@@ -150,9 +154,10 @@ def internal_route_group(operator: Operator) -> RouteGroup:
     Return the unauthenticated internal route at which, with `--processes`, the parent process has this child check
     tokens.
     """
-    review = Reviewer(operator)
+    reviewers = {url: Reviewer(operator, url) for url in _ENDPOINTS}
 
     async def answer(request: aiohttp.web.Request) -> aiohttp.web.Response:
+        review = reviewers[request.query["url"]]
         token = request.headers.get("Authorization", "").removeprefix("Bearer ")
         return aiohttp.web.json_response(await review(token))
 

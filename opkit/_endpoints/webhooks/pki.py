@@ -1,4 +1,4 @@
-"""Generate, encode and load the certificates of `--webhook-certs auto`."""
+"""Generate, encode and load the certificates of `--webhook-certs auto` and `--metrics-tls auto`."""
 
 from __future__ import annotations
 

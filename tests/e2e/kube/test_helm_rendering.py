@@ -181,6 +181,28 @@ def test_values_and_the_release_mean_the_same_as_the_options(helm, project):
         assert without_helms_marks(rendered) == generated(project, *place, *options), (release, options)
 
 
+@pytest.mark.parametrize("has_tls", [False, True])
+@pytest.mark.parametrize("source", ["kubernetes", "/etc/scrape/bearer"])
+@pytest.mark.full(keep=2)
+def test_the_metrics_token_value_means_the_same_as_the_option(helm, project, source, has_tls):
+    values = {"monitoring": {"enabled": True, "token": source, "tls": has_tls}, "watchNamespaces": ["a"]}
+    rendered = helm("template", "shop-operator", project / "chart", "-n", "ops", values=values)
+    options = ["--monitoring", "--metrics-token", source, *["--metrics-tls=/etc/metrics-tls"] * has_tls]
+    assert without_helms_marks(rendered) == generated(project, "--operator-namespace=ops", "-n", "a", *options)
+
+
+def test_the_metrics_reader_does_not_get_the_operators_cloud_identity(helm, project):
+    values = {"monitoring": {"enabled": True, "token": "kubernetes"}, "serviceAccount": {"annotations": {"iam": "a"}}}
+    objects = by_name(helm("template", "shop-operator", project / "chart", "-n", "ops", values=values))
+    annotated = [key for key, body in objects.items() if "iam" in body["metadata"].get("annotations", {})]
+    assert annotated == [("ServiceAccount", "ops", "shop-operator")]
+
+
+@pytest.mark.parametrize("source", ["hunter2", "/etc/token", True])
+def test_an_invalid_metrics_token_value_is_rejected(helm, project, source):
+    assert "token" in helm("template", project / "chart", values={"monitoring": {"token": source}}, status=1)
+
+
 def test_values_reach_the_pod(helm, project):
     same = {
         "imagePullSecrets": [{"name": "registry"}],

@@ -78,12 +78,14 @@ class Prometheus:
 
 
 @contextlib.contextmanager
-def prometheus(folder, target, labels, rules=()):
+def prometheus(folder, target, labels, rules=(), **job):
     """Start a Prometheus that scrapes the target and evaluates the rule files every second."""
     config = {
         "global": {"scrape_interval": "1s", "scrape_timeout": "1s", "evaluation_interval": "1s"},
         "rule_files": [str(path) for path in rules],
-        "scrape_configs": [{"job_name": "operator", "static_configs": [{"targets": [target], "labels": labels}]}],
+        "scrape_configs": [
+            {"job_name": "operator", "static_configs": [{"targets": [target], "labels": labels}], **job}
+        ],
     }
     (folder / "prometheus.yaml").write_text(yaml.safe_dump(config))
     address = f"127.0.0.1:{free_port()}"

@@ -115,3 +115,20 @@ def test_every_endpoint_responds(tmp_path, mode):
             assert request(address, "/api/v1/objects/configmaps/default/missing")[0] == 404
             triggered = request(address, "/reconcile/configmaps/default/one", "POST")[0]
             assert triggered in ((404,) if "work" in options else (202, 503))
+
+
+@pytest.mark.rule("16.13")
+@pytest.mark.parametrize("mode", ["processes", pytest.param("leader and standby", marks=pytest.mark.full)])
+def test_the_metrics_token_protects_only_the_metrics(tmp_path, mode):
+    (tmp_path / "handlers.py").write_text(HANDLERS)
+    (tmp_path / "token").write_text(TOKEN)
+    (tmp_path / "objects.json").write_text("\n".join(map(json.dumps, OBJECTS)))
+    with EmbeddedCluster([tmp_path / "objects.json"]) as server, contextlib.ExitStack() as stack:
+        environment = {**os.environ, "KUBECONFIG": str(server.kubeconfig)}
+        for options, phase in MODES[mode]:
+            (tmp_path / "scraper").write_text("another token")
+            address = stack.enter_context(replica(tmp_path, environment, [*options, "--metrics-token=scraper"]))
+            eventually(lambda: phase_of(address) == phase, 60)  # noqa: B023
+            assert [request(address, path)[0] for path in ("/metrics", "/healthz", "/readyz")] == [401, 200, 200]
+            (tmp_path / "scraper").write_text(TOKEN)
+            assert b"opkit_" in request(address, "/metrics")[1]

@@ -13,7 +13,7 @@ from opkit._endpoints.server.routes import RouteGroup
 class Shown:
     """Fake the operator's routes, and keep the status API's authenticator."""
 
-    def token_reviewer(self):
+    def token_reviewer(self, url):
         async def judge(token, now):
             return 403, f"the server says so of {token}"
 

@@ -1,4 +1,4 @@
-"""Test the token files of --trigger-token and --ui-token."""
+"""Test the token files of --trigger-token, --metrics-token and --ui-token."""
 
 import click
 import pytest
@@ -25,7 +25,7 @@ def test_a_token_file_may_be_saved_on_windows(tmp_path, encoding):
     assert result.output == "'hunter2'\n"
 
 
-@pytest.mark.parametrize("option", ["--trigger", "--ui"])
+@pytest.mark.parametrize("option", ["--trigger", "--metrics", "--ui"])
 @pytest.mark.parametrize("content", [b"hunter2\nhunter3\n", b"hunter2\xff", b"\xef\xbb\xbf\r\n"])
 def test_an_invalid_token_file_is_named_and_not_quoted(tmp_path, option, content):
     (path := tmp_path / "token").write_bytes(content)

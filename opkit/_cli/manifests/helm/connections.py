@@ -52,12 +52,14 @@ def with_values(manifest: Raw) -> Raw:
     for webhook in manifest.get("webhooks", ()):
         for requirement in webhook.get("namespaceSelector", {}).get("matchExpressions", ()):
             _connect_namespaces(requirement)
-    return {**manifest, "metadata": metadata | _annotations(kind, metadata.get("annotations", {}))}
+    return {**manifest, "metadata": metadata | _annotations(kind, metadata)}
 
 
-def _annotations(kind: str, own: Raw) -> Raw:
+def _annotations(kind: str, metadata: Raw) -> Raw:
     """Return the `annotations` field of an object, in which its own ones take precedence over the common ones."""
-    if kind == "ServiceAccount":
+    own = metadata.get("annotations", {})
+    # Only the operator's account, because these annotations often grant a cloud identity.
+    if kind == "ServiceAccount" and metadata["name"] == variable("account"):
         specific = "($.Values.serviceAccount.annotations | default dict)"
         return _optional("annotations", f"mergeOverwrite (deepCopy {_COMMON_ANNOTATIONS}) {specific}")
     if kind == "CustomResourceDefinition":

@@ -102,7 +102,7 @@ _PARAGRAPHS: list[list[HelmValue | None]] = [
             "volumes",
             _NAMED,
             [],
-            "In addition to those of the chart, which are called tmp, metrics-tls and webhook-tls.",
+            "In addition to those of the chart, which are called tmp, metrics-tls, metrics-token and webhook-tls.",
         ),
         HelmValue("volumeMounts", _NAMED, []),
     ],

@@ -26,6 +26,7 @@ from opkit._cli.manifests.manifests import (
     Manifests,
     Part,
 )
+from opkit._cli.manifests.metrics_access import reader_role
 from opkit._cli.manifests.roles import account, policy_rules, roles
 from opkit._cli.manifests.rules import RoleScope, Rule
 from opkit._core.api.body import Raw
@@ -46,6 +47,11 @@ _FIXED: dict[Option, Any] = {
     table.NO_CREATE_NAMESPACE: True,
 }
 
+_TOKEN = f'{table.METRICS_TOKEN.expression} | default ""'
+
+# The option's value for each result of $tokenSource.
+_TOKEN_SOURCES = {"": None, table.REVIEWED: table.REVIEWED, "file": f"{variable('tokenDir')}/{variable('tokenFile')}"}
+
 _VARIABLES = {
     "userRoles": f'{table.USER_ROLES.expression} | default ""',
     "name": f'include "{CHART}.fullname" $',
@@ -57,6 +63,9 @@ _VARIABLES = {
     **{str(value.variable): f"$.Values.{value.path}" for value in _VARIED.values()},
     "watchScope": f'include "{CHART}.watchScope" $',
     "metricsService": f'include "{CHART}.metricsServiceName" $',
+    "tokenSource": f'regexReplaceAll "^/.*" ({_TOKEN}) "file"',
+    "tokenDir": f"{_TOKEN} | dir",
+    "tokenFile": f"{_TOKEN} | base",
     "extraEnv": f'include "{CHART}.extraEnvNames" $ | fromJson',
 }
 
@@ -123,10 +132,11 @@ def _releases(plan: Plan, installation: Installation) -> Iterator[tuple[Case, _R
         **{f"${value.variable}": [False, True] for value in _VARIED.values()},
         "$.Values.webhooks.certificates": list(Certificates) if plan.has_webhooks else [None],
         "$.Values.monitoring.tls": [False, True],
+        "$tokenSource": list(_TOKEN_SOURCES),
         '(eq $namespace "kube-system")': [False, True] if plan.webhooks else [False],
     }
     for values in itertools.product(*choices.values()):
-        scope, election, *are_set, certificates, has_tls, has_system_namespace = values
+        scope, election, *are_set, certificates, has_tls, token_source, has_system_namespace = values
         options = {**installation.options, **_FIXED}
         for (option, value), is_set in zip(_VARIED.items(), are_set, strict=True):
             options[option] = variable(str(value.variable)) if is_set else None
@@ -141,6 +151,7 @@ def _releases(plan: Plan, installation: Installation) -> Iterator[tuple[Case, _R
             election=LeaderElectionMode(election),
             lease=variable("lease"),
             metrics_tls=(installation.metrics_tls or "/etc/metrics-tls") if has_tls else None,
+            metrics_token=_TOKEN_SOURCES[token_source],
             options=options,
             webhook_certs=certificates,
             has_only_webhooks=installation.has_only_webhooks,
@@ -189,11 +200,12 @@ def _permissions(releases: Mapping[Case, _Release], rules_of: RulesOf) -> str:
 
 
 def _rbac(release: _Release) -> str:
-    """Return the template of the ServiceAccount, and of a role and its binding for each namespace with permissions."""
+    """Return the template of the ServiceAccount, each namespace's role and binding, and the metrics reader role."""
     variants: dict[Case, list[Raw]] = {}
     for scope in (None, variable("scope")):
         role, binding = map(with_values, roles(release, {scope: []}))
         variants[(("$scope", scope is not None),)] = [role | {"rules": field("rules", "$rules")}, binding]
+    reader = Block(f'if eq $tokenSource "{table.REVIEWED}"', [with_values(reader_role(release))])
     return (
         "{{- if $.Values.serviceAccount.create }}\n"
         f"{merging.documents({(): [with_values(account(release))]})}"
@@ -201,4 +213,5 @@ def _rbac(release: _Release) -> str:
         f'{{{{- range $scope, $rules := include "{CHART}.rulesByNamespace" $ | fromJson }}}}\n'
         f"{merging.documents(variants)}"
         "{{- end }}\n"
+        f"{merging.documents({(): [reader]})}"
     )

@@ -123,6 +123,7 @@ def _installation(plan: Plan, handlers: tuple[str, ...], given: dict[Option, Any
         table.OPERATOR_NAMESPACE: given[table.OPERATOR_NAMESPACE] or f"{name}-system",
         table.IMAGE: given.get(table.IMAGE) or f"{name}:latest",
         table.LEADER_ELECTION: mode,
+        table.METRICS_TOKEN: given[table.METRICS_TOKEN] or None,
         table.WEBHOOK_CERTS: Certificates(given[table.WEBHOOK_CERTS]) if plan.has_webhooks else None,
     }
     for option, value in values.items():
@@ -132,6 +133,10 @@ def _installation(plan: Plan, handlers: tuple[str, ...], given: dict[Option, Any
     for option in (table.METRICS_FROM, table.WEBHOOK_FROM):
         if given.get(option) and given[table.NETWORK_POLICY] is None:
             raise click.UsageError(f"--{option.key} only works with --network-policy")
+    certificates = given.get(table.METRICS_TLS)
+    token_source = values[table.METRICS_TOKEN]
+    if certificates and token_source and Path(token_source).is_relative_to(certificates):
+        raise click.UsageError("--metrics-token and --metrics-tls each mount a Secret; give them separate directories")
     replicas = values.pop(table.REPLICAS, None)
     installation = Installation(
         name=name,

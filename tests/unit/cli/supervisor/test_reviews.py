@@ -30,7 +30,7 @@ def test_first_responding_worker_reviews_the_token():
     async def main():
         ours, theirs = socket.socketpair()
         silent, working = child(1), child(2)
-        judge = MergedRoutes([silent, working]).token_reviewer()
+        judge = MergedRoutes([silent, working]).token_reviewer("/opkit")
         with ours, theirs:
             assert (await judge("early", 0.0))[0] == 500
             working._link = ours
