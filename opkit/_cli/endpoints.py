@@ -260,6 +260,10 @@ def _metrics_certificates(source: str) -> Path | SSLContext:
         return Path(source)
     if importlib.util.find_spec("cryptography") is None:
         raise ValueError("--metrics-tls auto needs cryptography: run `pip install cryptography`, or name a directory")
+    import cryptography
+
+    if int(cryptography.__version__.partition(".")[0]) < 42:
+        raise ValueError("--metrics-tls auto needs cryptography 42 or newer: upgrade it, or name a directory")
     from opkit._endpoints.webhooks import pki
 
     now = datetime.datetime.now(datetime.UTC)
