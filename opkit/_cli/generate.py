@@ -9,9 +9,8 @@ import click
 from opkit._cli.deployment_options.table import MONITORING, OPTIONS
 from opkit._cli.loading import load_offline
 from opkit._cli.manifests.generation import Generation, WriteOptions
-from opkit._cli.manifests.image import (
-    BuildContext,
-    Image,
+from opkit._cli.manifests.image import BuildContext, Image
+from opkit._cli.manifests.image_notes import (
     kopf_pin_notes,
     missing_extra_notes,
     outside_dependency_notes,
@@ -66,7 +65,8 @@ def _without_part(context: click.Context, argument: click.Parameter, words: tupl
 @click.option(
     "--force",
     is_flag=True,
-    help="Replace an existing Dockerfile, .dockerignore and opkit wheel, and manifests that opkit did not generate.",
+    help="Replace an existing Dockerfile and opkit wheel, and manifests that opkit did not generate. Update "
+    ".dockerignore, keeping your lines.",
 )
 @click.option("--allow-breaking", is_flag=True, help="Accept CRD changes that break existing objects or clients.")
 def generate(

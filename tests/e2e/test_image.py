@@ -16,6 +16,8 @@ from opkit._cli.manifests.wheel import build_wheel, wheel_name
 from tests.e2e.requirements import missing
 from tests.support import ROOT
 from tests.support.dockerfile import build
+from tests.support.project_layouts import LAYOUTS, LIBRARY, MODULES, POETRY_APPLICATION, POETRY_NEEDS, PROJECT, Layout
+from tests.support.sizes import exhaustive
 
 MINIMAL = ROOT / "samples/minimal"
 
@@ -115,6 +117,42 @@ def test_image_of_a_uv_project_has_its_local_packages_and_needs_a_current_lock(t
     (project / "pyproject.toml").write_text(files["pyproject.toml"].replace('["lib",', '["iniconfig", "lib",'))
     with pytest.raises(subprocess.CalledProcessError, match="--check"):
         build(project, tmp_path / "outdated")
+
+
+@pytest.mark.parametrize("name", exhaustive(list(LAYOUTS), keep=slice(1)))
+def test_image_of_each_layout_loads_its_handlers_and_has_the_locked_version(tmp_path, name):
+    layout = LAYOUTS[name]
+    layout.create(tmp_path / "project")
+    stage = build(tmp_path / "project", tmp_path / "image", **layout.build_arguments)
+    stage.run([*stage.entrypoint, "check", *stage.command[1:]])
+    stage.run(["/venv/bin/python", "-c", layout.script])
+
+
+@pytest.mark.parametrize(
+    ("tool", "pyproject"), [("uv", PROJECT), ("poetry", POETRY_APPLICATION + PROJECT)], ids=["uv", "poetry"]
+)
+@pytest.mark.exhaustive
+def test_opkit_does_not_replace_a_locked_version(tmp_path, tool, pyproject):
+    layout = Layout(pyproject.replace("tenacityRANGE", "click==8.1.7"), MODULES, tool)
+    assert "has click 8.1.7, but opkit needs" in layout.create(tmp_path / "project")
+    with pytest.raises(subprocess.CalledProcessError, match="opkit_k8s"):
+        build(tmp_path / "project", tmp_path / "image")
+
+
+@pytest.mark.exhaustive
+def test_image_of_a_poetry_project_replaces_a_checkout_of_opkit_and_needs_a_current_lock(tmp_path, capfd):
+    project = tmp_path / "project"
+    (tmp_path / "checkout").mkdir()
+    (tmp_path / "checkout/pyproject.toml").write_text('[project]\nname = "opkit-k8s"\nversion = "1"\ndependencies = []')
+    paths = 'opkit-k8s = {path = "../checkout"}\nprices = {path = "lib"}\n'
+    Layout(POETRY_APPLICATION + POETRY_NEEDS + paths, MODULES | LIBRARY, "poetry").create(project)
+    build(project, tmp_path / "image").run(["/venv/bin/python", "-c", "import opkit, prices"])
+
+    with (project / "pyproject.toml").open("a") as file:
+        file.write('six = "*"\n')
+    with pytest.raises(subprocess.CalledProcessError):
+        build(project, tmp_path / "outdated")
+    assert "poetry lock" in capfd.readouterr().err
 
 
 OLD_KOPF = "kopf==1.37.2"

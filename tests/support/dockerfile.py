@@ -38,20 +38,18 @@ class Stage:
     def run(self, words):
         """Run a command as the container would."""
         environment = {name: self.word(value) for name, value in self.environment.items()}
-        path = environment.get("PATH", "$PATH").replace("$PATH", os.environ["PATH"])
         self.place(self.home).mkdir(parents=True, exist_ok=True)
         words = [self.word(word) for word in words]
-        if words[0] in ("pip", "uv"):  # use a stand-in base image, to leave this machine's Python alone
-            base = self.folder.parent / "base"
-            if not base.exists():
-                subprocess.run([sys.executable, "-m", "venv", base], check=True)
-            words[0] = base / "bin" / words[0]
+        base = self.folder.parent / "base"  # stands in for the base image, to leave this machine's Python alone
+        if "pip" in words and not base.exists():
+            subprocess.run([sys.executable, "-m", "venv", base], check=True)
+        path = environment.get("PATH", "$PATH").replace("$PATH", f"{base / 'bin'}:{os.environ['PATH']}")
         words[0] = sys.executable if words[0] == "python" else words[0]
         environment = {**os.environ, **environment, "PATH": path}
         subprocess.run(words, cwd=self.place(self.home), env=environment, check=True, timeout=600)
 
 
-def build(context, image):
+def build(context, image, **build_arguments):
     """Run the Dockerfile of a folder, and return the last stage."""
     stages, stage, arguments = {}, None, {}
     text = (context / "Dockerfile").read_text()
@@ -62,7 +60,7 @@ def build(context, image):
                 pass
             case "ARG":
                 name, _, value = rest.partition("=")
-                arguments[name] = value
+                (stage.environment if stage else arguments)[name] = build_arguments.get(name, value)
             case "FROM":
                 base, *name = re.split(" AS ", rest)
                 assert arguments[base.strip("${}")].startswith("python:"), base

@@ -7,11 +7,13 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from opkit._cli.manifests.credentials import Content, classify
-from opkit._cli.manifests.ignore_rules import IgnoreRules, ignore_file, pattern_for
+from opkit._cli.manifests.ignore_rules import NAME, IgnoreRules, ignore_file, pattern_for
 from opkit._cli.manifests.requirements import read_optional
+from opkit._files import reader
 from opkit._registry.plan.printing import short_path
+from opkit.errors import OpkitError
 
-_HEADER = "# Created by opkit generate. You can edit this file; only --force overwrites it.\n"
+_HEADER = "# Created by opkit generate. You can edit this file; --force updates it, and keeps your lines.\n"
 
 # A pattern also matches directories, so a package of that name needs an exception.
 _CREDENTIAL_NAMES = """\
@@ -60,29 +62,64 @@ _LOCAL_FILES = """\
 **/venv
 """
 
-_KEEP = "# To keep an omitted file in the image, add !PATH below. --force preserves these lines for credentials.\n"
+_BY_CONTENT = "# Recognized by their content\n"
+_KEEP = "# To keep an omitted file in the image, add !PATH below.\n"
+
+_TEMPLATE = _CREDENTIAL_NAMES + _LOCAL_FILES + _KEEP
 
 _BY_NAME = IgnoreRules(_CREDENTIAL_NAMES)
 
 
-def generated(context: Path) -> str:
-    """Return the .dockerignore for a build context, with a line for each file that its name would misclassify."""
-    exceptions = _users_exceptions(context)
-    corrections = []
-    kept = []
-    for path in _files(context, IgnoreRules(_LOCAL_FILES + "\n".join(exceptions))):
-        pattern = pattern_for(path)
-        if not _is_credential(context, path):
-            if _is_omitted_by_name(path):
-                corrections.append(f"!{pattern}\n")
-        elif f"!{pattern}" in exceptions:
-            kept.append(f"!{pattern}")
-        elif not _BY_NAME.excludes(path):
-            corrections.append(f"{pattern}\n")
-    # A file may exist only where the image is built.
-    preserved = [f"{line}\n" for line in exceptions if line in kept or _BY_NAME.excludes(line[1:])]
-    heading = "# Recognized by their content\n" if corrections else ""
-    return "".join([_HEADER, _CREDENTIAL_NAMES, heading, *corrections, _LOCAL_FILES, _KEEP, *preserved])
+def previous_text(context: Path, target: Path) -> str:
+    """Return the text whose lines a new .dockerignore in `target` must keep. Raises `OpkitError`."""
+    file = target / NAME if (target / NAME).exists() else ignore_file(context)
+    try:
+        return reader.read_text(file)
+    except FileNotFoundError:
+        return ""
+    except (OSError, reader.FileError) as error:
+        raise OpkitError(f"cannot keep the exclusions of {short_path(str(file))}: {error}") from error
+
+
+def generated(context: Path, previous: str, wheel: str | None) -> str:
+    """
+    Return the .dockerignore for a build context, with a line for each file that its name would misclassify.
+
+    The last match decides, so the lines of the `previous` text keep their order, and follow the missing patterns.
+    """
+    text = _with_template(previous)
+    text = _with_corrections(text, [f"!{pattern_for(path)}" for path in _lookalikes(context, text)])
+    text = _with_corrections(text, [pattern_for(path) for path in _exposed(context, text)])
+    # An exception for a whole directory overrides those corrections.
+    text += "".join(f"{pattern_for(path)}\n" for path in _exposed(context, text))
+    if wheel and IgnoreRules(text).excludes(wheel):
+        text += f"!{wheel}\n"
+    return _HEADER + text
+
+
+def _with_template(previous: str) -> str:
+    """Return a .dockerignore without its header, and with the generated patterns that it lacks."""
+    text = _with_current_comments(previous)
+    if _KEEP not in text:
+        # Earlier releases wrote only the patterns for local files.
+        return _TEMPLATE + text.removeprefix(_LOCAL_FILES.partition("\n")[2])
+    present = text.splitlines(keepends=True)
+    patterns = (line for line in _TEMPLATE.splitlines(keepends=True) if not line.startswith(("#", "!")))
+    return "".join(line for line in patterns if line not in present) + text
+
+
+def _with_current_comments(text: str) -> str:
+    lines = (line for line in text.splitlines() if not line.startswith("# Created by opkit generate."))
+    return "".join(_KEEP if line.startswith(_KEEP.strip()) else f"{line}\n" for line in lines)
+
+
+def _with_corrections(text: str, patterns: list[str]) -> str:
+    """Return a .dockerignore with these patterns after those for the names of credentials."""
+    if not patterns:
+        return text
+    following = _LOCAL_FILES if _LOCAL_FILES in text else _KEEP
+    lines = ["" if _BY_CONTENT in text else _BY_CONTENT, *(f"{pattern}\n" for pattern in patterns)]
+    return text.replace(following, "".join(lines) + following, 1)
 
 
 def omission_notes(context: Path, text: str) -> list[str]:
@@ -98,39 +135,42 @@ def omission_notes(context: Path, text: str) -> list[str]:
 
 def exposure_notes(context: Path) -> Iterator[str]:
     """Yield a line for each credential that an image build receives, unless an exception names that file."""
-    exceptions = _users_exceptions(context)
-    for path in _files(context, IgnoreRules.of(context)):
-        pattern = pattern_for(path)
-        if f"!{pattern}" not in exceptions and _is_credential(context, path):
-            yield (
-                f"{pattern} may hold credentials, and can get into the image; add the line {pattern} to the end of "
-                f"{short_path(str(ignore_file(context)))}, or !{pattern} if the operator needs it"
-            )
+    for pattern in map(pattern_for, _exposed(context, read_optional(ignore_file(context)))):
+        yield (
+            f"{pattern} may hold credentials, and can get into the image; add the line {pattern} to the end of "
+            f"{short_path(str(ignore_file(context)))}, or !{pattern} if the operator needs it"
+        )
 
 
 def lookalike_notes(context: Path) -> Iterator[str]:
     """Yield a line for each harmless file that the generated patterns omit, because it was added after them."""
-    text = read_optional(ignore_file(context))
+    for pattern in map(pattern_for, _lookalikes(context, read_optional(ignore_file(context)))):
+        yield (
+            f"the image may omit {pattern} only because of its path; add the line !{pattern} to the end of "
+            f"{short_path(str(ignore_file(context)))}, or {pattern} if the operator does not need it"
+        )
+
+
+def _exposed(context: Path, text: str) -> Iterator[str]:
+    """Yield the credentials that a .dockerignore includes, unless one of the user's exceptions names the file."""
+    users_lines = [line.strip() for line in _with_current_comments(text).rpartition(_KEEP)[2].splitlines()]
+    for path in _files(context, IgnoreRules(text)):
+        if f"!{pattern_for(path)}" not in users_lines and _is_credential(context, path):
+            yield path
+
+
+def _lookalikes(context: Path, text: str) -> Iterator[str]:
+    """Yield the harmless files that a .dockerignore omits only through the generated patterns for credentials."""
     if _CREDENTIAL_NAMES not in text:
         return
-    for path in filter(_is_omitted_by_name, _files(context, IgnoreRules(text.replace(_CREDENTIAL_NAMES, "")))):
-        pattern = pattern_for(path)
-        if f"!{pattern}" not in text.splitlines() and not _is_credential(context, path):
-            yield (
-                f"the image may omit {pattern} only because of its path; add the line !{pattern} to the end of "
-                f"{short_path(str(ignore_file(context)))}, or {pattern} if the operator does not need it"
-            )
+    for path in filter(_is_omitted_by_name, _files(context, IgnoreRules(text.replace(_CREDENTIAL_NAMES, "", 1)))):
+        if f"!{pattern_for(path)}" not in text.splitlines() and not _is_credential(context, path):
+            yield path
 
 
 def _is_omitted_by_name(path: str) -> bool:
     # Buildah enters an excluded directory only for an exception that names it.
     return _BY_NAME.excludes(path) or _BY_NAME.excludes(os.path.dirname(path))
-
-
-def _users_exceptions(context: Path) -> list[str]:
-    """Return the `!` lines of a project's .dockerignore, except the generated ones."""
-    text = read_optional(ignore_file(context)).rpartition(_KEEP)[2]
-    return [line.strip() for line in text.splitlines() if line.startswith("!")]
 
 
 def _is_credential(context: Path, path: str) -> bool:

@@ -8,7 +8,7 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-from opkit._cli.manifests.requirements import LOCK, PROJECT, from_poetry, read_optional, read_toml
+from opkit._cli.manifests.requirements import PROJECT, UV_LOCK, from_poetry, read_optional, read_toml
 from opkit.errors import OpkitError
 
 DEFAULT = "3.13"
@@ -74,7 +74,7 @@ def _constraints(project: Path) -> Iterator[tuple[str, str]]:
         yield f"python in {PROJECT}", _from_poetry_python(document["tool"]["poetry"]["dependencies"]["python"])
     with optional:
         # This also covers the members of a workspace.
-        yield f"requires-python in {LOCK}", str(read_toml(project / LOCK)["requires-python"])
+        yield f"requires-python in {UV_LOCK}", str(read_toml(project / UV_LOCK)["requires-python"])
     with optional:
         setup = configparser.ConfigParser()
         setup.read_string(read_optional(project / "setup.cfg"))

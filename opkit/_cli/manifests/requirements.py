@@ -11,9 +11,17 @@ from typing import Any
 
 from opkit import _kopf_version as kopf_version
 from opkit._files import reader
+from opkit.errors import OpkitError
 
-# The first one that exists is used.
-LOCK, REQUIREMENTS, PROJECT = DEPENDENCY_FILES = ("uv.lock", "requirements.txt", "pyproject.toml")
+UV_LOCK = "uv.lock"
+REQUIREMENTS = "requirements.txt"
+POETRY_LOCK = "poetry.lock"
+PROJECT = "pyproject.toml"
+SETUP = "setup.py"
+
+# The first one that exists is used. For earlier releases, a Poetry project had to export a requirements.txt, which may
+# have more groups or packages than Poetry would install.
+_DEPENDENCY_FILES = (UV_LOCK, REQUIREMENTS, POETRY_LOCK, PROJECT, SETUP)
 
 _LINUX = {"sys_platform": "linux", "platform_system": "Linux", "os_name": "posix"}
 
@@ -29,16 +37,21 @@ _URL = re.compile(r"[\w+]+://")
 
 def dependency_file(folder: Path) -> Path | None:
     """Return the file from which a project's image installs its dependencies."""
-    file = next((file for name in DEPENDENCY_FILES if (file := folder / name).is_file()), None)
-    return None if file is None or _only_configures_tools(file) else file
+    files = (folder / name for name in _DEPENDENCY_FILES)
+    return next((file for file in files if file.is_file() and _declares_dependencies(file)), None)
 
 
-def _only_configures_tools(file: Path) -> bool:
-    """Return whether a file is a pyproject.toml that has tables such as `[tool.opkit]`, but no package to install."""
-    if file.name != PROJECT or any(file.with_name(name).is_file() for name in ("setup.py", "setup.cfg")):
-        return False
+def _declares_dependencies(file: Path) -> bool:
+    """Return whether a file is what its name says, unlike a pyproject.toml with only tables such as `[tool.opkit]`."""
+    if file.name == SETUP:
+        return "setuptools" in read_optional(file)
+    if file.name == POETRY_LOCK:
+        return file.with_name(PROJECT).is_file()
+    if file.name != PROJECT or any(file.with_name(name).is_file() for name in (SETUP, "setup.cfg")):
+        return True
     document = read_toml(file)
-    return document.keys() == {"tool"} and "poetry" not in document["tool"]
+    has_only_tools = bool(document) and document.keys() <= {"tool", "dependency-groups"}
+    return not has_only_tools or bool(table_at(document, "tool.poetry"))
 
 
 def has_static_dependencies(file: Path) -> bool:
@@ -61,6 +74,30 @@ def read_toml(file: Path) -> dict[str, Any]:
     return {}
 
 
+def without_comments(file: Path) -> str:
+    """Return the text of a file without its `#` comments. Raises `OpkitError`."""
+    try:
+        return re.sub(r"(^|[ \t])#.*", "", reader.read_text(file), flags=re.MULTILINE)
+    except reader.FileError as error:
+        raise OpkitError(str(error)) from error
+    except OSError as error:
+        raise OpkitError(f"cannot read {file}: {error.strerror}") from error
+
+
+def table_at(document: dict[str, Any], path: str) -> dict[str, Any]:
+    """Return the table of a TOML document at a dotted path, or an empty one."""
+    for key in path.split("."):
+        value = document.get(key)
+        document = value if isinstance(value, dict) else {}
+    return document
+
+
+def name_in(requirement: str) -> str:
+    """Return the normalized name with which a requirement starts."""
+    name = re.split(r"[^\w.-]", requirement.strip())[0]
+    return re.sub(r"[-_.]+", "-", name).lower()
+
+
 def needed_paths(file: Path) -> list[str] | None:
     """Return the paths in the project that pip reads for a requirements file, or `None` if it may read any."""
     project = file.parent.resolve()
@@ -72,13 +109,6 @@ def needed_paths(file: Path) -> list[str] | None:
         return None
     names = sorted({path.relative_to(project).as_posix() for path in paths})
     return names if all(re.fullmatch(r"[\w.+/-]+", name) for name in names) else None
-
-
-def locked_sources(file: Path) -> Iterator[tuple[str, str, str]]:
-    """Yield the name of each package in a uv.lock, the kind of its source, such as `git`, and its path or URL."""
-    with contextlib.suppress(TypeError, KeyError, AttributeError):  # the build reports an invalid file
-        for package in read_toml(file)["package"]:
-            yield from ((package["name"], kind, str(location)) for kind, location in package["source"].items())
 
 
 def has_hashes(file: Path) -> bool:
@@ -93,7 +123,7 @@ def kopf_conflict(file: Path, python: str) -> str | None:
 
     image = {**_LINUX, "python_version": ".".join(python.split(".")[:2]), "python_full_version": python}
     allowed, found = set(kopf_version.VERSIONS), []
-    for place, text in _requirements(file):
+    for place, text in requirements_in(file):
         with contextlib.suppress(ValueError):  # an option or a path, or a mistake that the build reports
             one = Requirement(text)
             applies = one.name.lower() == "kopf" and (one.marker is None or one.marker.evaluate(image))
@@ -103,7 +133,7 @@ def kopf_conflict(file: Path, python: str) -> str | None:
     return None if allowed else " and ".join(found)
 
 
-def _requirements(file: Path) -> Iterator[tuple[Path, str]]:
+def requirements_in(file: Path) -> Iterator[tuple[Path, str]]:
     """Yield the requirements in a dependency file and in those that it includes, each with its file."""
     if file.name == REQUIREMENTS:
         yield from ((place, re.split(r"\s--", line)[0]) for place, line in _lines(file, set()))

@@ -24,12 +24,12 @@ _NAMESPACE_KIND = re.compile(r"""^kind:\s*["']?Namespace\b""", re.MULTILINE)
 
 def included_in(target: Path, used: Collection[str]) -> Included:
     """Return what the manifests in `target` have included so far. The handlers need the CRDs named in `used`."""
-    listed = _CRD_ENTRY.findall(_previous(target / KUSTOMIZATION))
+    listed = _CRD_ENTRY.findall(previous_text(target / KUSTOMIZATION))
     removed = [path for path in folder.generated_crds(target) if path.stem not in used]
     return Included(
         crds=bool(listed),
         other_crds=tuple(name for name in listed if (target / name).is_file() and target / name not in removed),
-        namespace=bool(_NAMESPACE_KIND.search(_previous(target / OPERATOR))),
+        namespace=bool(_NAMESPACE_KIND.search(previous_text(target / OPERATOR))),
     )
 
 
@@ -60,7 +60,7 @@ def notes(target: Path, included: Included, written: Collection[str], apply: str
 
 def dropped_crds(target: Path) -> set[str]:
     """Return the names of the CRDs that leave the manifests in `target`, unless they are generated again."""
-    listed = (target / name for name in _CRD_ENTRY.findall(_previous(target / KUSTOMIZATION)))
+    listed = (target / name for name in _CRD_ENTRY.findall(previous_text(target / KUSTOMIZATION)))
     return {path.stem for path in (*folder.generated_crds(target), *(path for path in listed if not path.exists()))}
 
 
@@ -76,7 +76,7 @@ def handover_notes(plan: Plan, previous: Collection[str]) -> Iterator[str]:
             )
 
 
-def _previous(path: Path) -> str:
+def previous_text(path: Path) -> str:
     """Return a file's text, or else its last committed one, since a script may empty the directory first."""
     if (text := folder.read(path)) is not None:
         return text

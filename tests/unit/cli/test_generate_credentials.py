@@ -95,6 +95,53 @@ def test_a_file_that_the_user_keeps_stays_after_force(generate, write, folder):
     assert included(folder, files) == set(files)
 
 
+@pytest.mark.parametrize("place", ["# Kubeconfigs\n", "# Private keys\n", "**/venv\n", r"\Z"])
+@pytest.mark.parametrize("words", [["dockerfile"], ["--out=config"]])
+@pytest.mark.full(keep=3)
+def test_force_keeps_the_users_exclusions(generate, write, folder, place, words):
+    files = {"local/token.txt": "x", "local/public.key": pem("PUBLIC KEY"), "local/needed.txt": ""}
+    generate("dockerfile")
+    lines = "# Mine\nlocal\n!local/needed.txt\n"
+    edited = re.sub(f"(?={place.replace('*', '[*]')})", lines, (folder / ".dockerignore").read_text())
+    write({**files, ".dockerignore": edited.replace("\n", "\r\n")})
+    generate(*words, "--force")
+    assert included(folder, files) == {"local/needed.txt"}
+    assert (folder / ".dockerignore").read_text() == edited
+
+
+def test_force_adds_the_generated_patterns_to_a_list_of_allowed_files(generate, write, folder):
+    files = {"token.txt": "x", "lib/a.py": "", "lib/tls.key": KEY, "other/.env.example": ""}
+    write({**files, ".dockerignore": "*\n!lib"})
+    notes = generate("dockerfile", "--force")
+    assert included(folder, files) == {"lib/a.py"}
+    assert "add the line !handlers.py" in notes and "opkit's wheel" not in notes
+    text = (folder / ".dockerignore").read_text()
+    generate("dockerfile", "--force")
+    assert (folder / ".dockerignore").read_text() == text
+
+
+def test_force_keeps_omitting_a_credential_that_is_only_on_another_machine(generate, write, folder):
+    write({"staging": KUBECONFIG})
+    generate("dockerfile")
+    (folder / "staging").unlink()
+    generate("dockerfile", "--force")
+    assert not included(folder, ["staging"])
+
+
+def test_force_does_not_replace_an_ignore_file_that_it_cannot_read(generate, opkit_command, folder):
+    (folder / ".dockerignore").write_bytes(b"# cl\xe9s\nlocal\n")
+    result = opkit_command("generate", "--out=config", "--force")
+    assert result.exit_code == 1 and "cannot keep the exclusions" in result.stderr
+    assert (folder / ".dockerignore").read_bytes().endswith(b"local\n") and not (folder / "config").exists()
+
+
+def test_force_does_not_write_through_a_link(generate, write, folder):
+    write({".gitignore": "local\n"})
+    (folder / ".dockerignore").symlink_to(".gitignore")
+    generate("dockerfile", "--force")
+    assert (folder / ".gitignore").read_text() == "local\n" and not included(folder, ["local"])
+
+
 def test_harmless_files_that_are_added_later_are_reported(generate, write, folder):
     generate("dockerfile")
     write(NEEDED)

@@ -60,6 +60,11 @@ def installation_options(load: Load, records: Sequence[Option]) -> Decorator:
 
 def _with_installation(load: Load, records: Sequence[Option], function: Callable[..., Any]) -> Callable[..., Any]:
     @click.option("-m", "--module", "modules", multiple=True, help="A module with handlers. May be repeated.")
+    @click.option(
+        "--build-context",
+        metavar="DIR",
+        help="The project's directory, from which the image is built.  [default: that of the handlers]",
+    )
     @crds_option
     @flags(records)
     @click.option("-d", "--debug", is_flag=True, help="Show tracebacks.")
@@ -71,7 +76,7 @@ def _with_installation(load: Load, records: Sequence[Option], function: Callable
             handler_paths = paths or (() if modules else (str(default_handlers_file()),))
             registry = load(handler_paths, modules)
             plan = checked_plan(registry)
-            source = BuildContext.of(handler_paths, modules)
+            source = BuildContext.of(handler_paths, modules, options.pop("build_context"))
             if ignoring := table.IGNORE_KOPF_HANDLERS.arguments(given[table.IGNORE_KOPF_HANDLERS]):
                 settings = Settings()
                 settings.ignore_kopf_handlers = True

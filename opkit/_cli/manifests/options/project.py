@@ -21,7 +21,7 @@ from opkit._registry.plan.printing import short_path
 # The commands share one table, so each accepts the keys of the others.
 _TYPES: dict[str, type] = {
     **{option.key: option.value_type for option in OPTIONS},
-    **dict.fromkeys(("context", "kubeconfig", "observed", "opkit-source", "out"), str),
+    **dict.fromkeys(("build-context", "context", "kubeconfig", "observed", "opkit-source", "out"), str),
     "crds": list,
     "debug": bool,
     "module": list,
@@ -37,7 +37,7 @@ _EXAMPLES = {
 # As defaults, these would switch off a safety check or change the output of every run.
 _PER_RUN = ("allow-breaking", "check", "force", "output")
 
-_PATHS = ("crds", "kubeconfig", "observed", "opkit-source", "out")
+_PATHS = ("build-context", "crds", "kubeconfig", "observed", "opkit-source", "out")
 
 
 def with_project_defaults(context: click.Context, _: click.Parameter, paths: tuple[str, ...]) -> tuple[str, ...]:

@@ -13,6 +13,7 @@ from opkit._cli.manifests import (
     crd_sizes,
     folder,
     network_policy,
+    old_installation,
     option_changes,
     replica_notes,
     retention,
@@ -22,7 +23,7 @@ from opkit._cli.manifests import (
 )
 from opkit._cli.manifests.generation import Generation, WriteOptions
 from opkit._cli.manifests.helm.chart import CRDS, Chart, read_crd
-from opkit._cli.manifests.image import missing_extra_notes
+from opkit._cli.manifests.image_notes import missing_extra_notes
 from opkit._cli.manifests.manifests import KUSTOMIZATION
 from opkit._cli.output import write_lines
 
@@ -71,6 +72,9 @@ def write_chart(generation: Generation, target: Path, options: WriteOptions) -> 
     write_lines(user_roles.notes(generation.plan, chart.defaults, generation.kinds))
     write_lines(network_policy.notes(generation.plan, chart.defaults))
     write_lines(chart.removed_roles())
+    write_lines(
+        old_installation.chart_notes(target, generation.installation, keeps_name="Chart.yaml" not in chart.files)
+    )
     _write(chart)
     return False
 

@@ -8,9 +8,11 @@ from pathlib import Path
 
 from opkit._cli.failure import Failure
 from opkit._cli.manifests import dockerignore, folder, ignore_rules, python_version
-from opkit._cli.manifests.image import BuildContext, Image, file_with_legacy_opkit
+from opkit._cli.manifests.image import BuildContext, Image
+from opkit._cli.manifests.image_notes import file_with_legacy_opkit, unused_lock_notes
 from opkit._cli.manifests.installation import Installation
 from opkit._cli.output import write, write_lines
+from opkit._core.safe_text import escape_line
 from opkit._registry.plan.printing import short_path
 from opkit._version import __version__
 
@@ -38,10 +40,12 @@ def refuse_to_replace(paths: Sequence[Path]) -> None:
 
 
 def check_wheel(source: BuildContext, image: Image, target: Path | None, *, force: bool) -> None:
-    """Fail before any file is written if a new Dockerfile can't be generated, or its wheel replaces a user's file."""
+    """Fail before any file is written if the image's files can't be generated, or its wheel replaces a user's file."""
     if target and (target / "Dockerfile").exists() and not force:
         return
     image.dockerfile()
+    if target and force:
+        dockerignore.previous_text(source.folder, target)
     if image.opkit is not None and not force:
         refuse_to_replace(image.opkit.foreign_files(source.folder))
 
@@ -53,6 +57,7 @@ def make_image(source: BuildContext, image: Image, out: str | None, *, force: bo
     if out == "-":
         write(image.dockerfile(), nl=False)
         _vendor(source, image, force=force, err=True)
+        _review_new_dockerfile(source, image)
     elif (target / "Dockerfile").exists() and not force:
         raise Failure(f"{target / 'Dockerfile'} already exists; pass --force to replace it")
     else:
@@ -66,21 +71,35 @@ def write_image(source: BuildContext, image: Image, target: Path, *, force: bool
     notes = []
     if force or not (target / "Dockerfile").exists():
         files["Dockerfile"] = image.dockerfile()
-    if force or not (target / ignore_rules.NAME).exists():
-        files[ignore_rules.NAME] = dockerignore.generated(source.folder)
-        if (target / ignore_rules.NAME).resolve() == ignore_rules.ignore_file(source.folder).resolve():
+    ignore_file = target / ignore_rules.NAME
+    # A link may lead to .gitignore, where the generated patterns would mean something else.
+    if (force or not ignore_file.exists()) and not ignore_file.is_symlink():
+        previous = dockerignore.previous_text(source.folder, target)
+        files[ignore_rules.NAME] = dockerignore.generated(
+            source.folder, previous, image.opkit.wheel if image.opkit else None
+        )
+        if ignore_file.resolve() == ignore_rules.ignore_file(source.folder).resolve():
             notes = dockerignore.omission_notes(source.folder, files[ignore_rules.NAME])
     write_lines(folder.write(target, files, replace=force), err=False)
     write_lines(notes)
     # An existing Dockerfile may get opkit in another way.
     if "Dockerfile" in files:
         _vendor(source, image, force=force, err=False)
+        _review_new_dockerfile(source, image)
+
+
+def _review_new_dockerfile(source: BuildContext, image: Image) -> None:
+    excluded = filter(ignore_rules.IgnoreRules.of(source.folder).excludes, image.needed_files())
+    notes = [f".dockerignore excludes {name}, which the image needs; add the line !{name}" for name in excluded]
+    # As comments, because a script may mix this stream with the Dockerfile.
+    write_lines(f"# {escape_line(note)}" for note in (*image.notes(), *notes))
 
 
 def review_image(source: BuildContext) -> None:
     """Print the notes on the Dockerfile and the .dockerignore that the project has now."""
     notes = [
         *python_version.base_image_notes(source.folder),
+        *unused_lock_notes(source.folder),
         *dockerignore.exposure_notes(source.folder),
         *dockerignore.lookalike_notes(source.folder),
     ]

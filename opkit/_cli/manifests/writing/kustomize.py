@@ -14,6 +14,7 @@ from opkit._cli.manifests import (
     crd_sizes,
     folder,
     network_policy,
+    old_installation,
     option_changes,
     replica_notes,
     retention,
@@ -22,7 +23,8 @@ from opkit._cli.manifests import (
 )
 from opkit._cli.manifests.generation import Generation, WriteOptions
 from opkit._cli.manifests.helm.chart import is_generated
-from opkit._cli.manifests.image import Image, missing_extra_notes
+from opkit._cli.manifests.image import Image
+from opkit._cli.manifests.image_notes import missing_extra_notes
 from opkit._cli.manifests.manifests import DEFINITIONS, DISRUPTION_BUDGET, KUSTOMIZATION, Manifests, Part, file_of
 from opkit._cli.manifests.opkit_source import OpkitSource
 from opkit._cli.manifests.options.project import is_from_project
@@ -82,6 +84,8 @@ def write_manifests(generation: Generation, target: Path, options: WriteOptions,
         check_wheel(generation.source, image, generation.source.folder, force=options.force)
     changed = [name for name, text in files.items() if folder.read(target / name) != text]
     write_lines(_deployment_notes(generation, target, files, changed))
+    if part.includes(Part.OPERATOR, Part.RBAC):
+        write_lines(old_installation.kustomize_notes(target, generation.installation, manifests))
     write_lines(_access_notes(generation))
     write_lines(access_changes.notes(target, files, stale, generation.installation))
     write_lines(folder.write(target, files, stale), err=False)

@@ -1,0 +1,111 @@
+"""Describe how a project's dependencies or its existing Dockerfile would keep the operator's image from working."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+from collections.abc import Iterator
+from pathlib import Path
+
+from opkit import _kopf_version as kopf_version
+from opkit._aliases.commands import names_legacy_release
+from opkit._cli.manifests.image import BuildContext, uses_kubernetes_models
+from opkit._cli.manifests.installation import Certificates, Installation
+from opkit._cli.manifests.python_version import DEFAULT, PythonRequirements
+from opkit._cli.manifests.requirements import (
+    POETRY_LOCK,
+    PROJECT,
+    REQUIREMENTS,
+    UV_LOCK,
+    dependency_file,
+    kopf_conflict,
+    read_optional,
+    without_comments,
+)
+from opkit._registry.plan.plan import Plan
+from opkit._registry.plan.printing import short_path
+from opkit.errors import OpkitError
+
+_KUBERNETES_CLIENT = re.compile(r"(?<![\w./-])kubernetes(?![\w./-])")
+_WEBHOOKS_EXTRA = re.compile(r"\[(?:[\w\s-]+,)*\s*webhooks\s*[,\]]|\bcryptography\b")
+
+
+def missing_extra_notes(plan: Plan, source: BuildContext, installation: Installation) -> Iterator[str]:
+    """Yield a line for each needed extra of opkit that the project's Dockerfile doesn't appear to install."""
+    files = [
+        file for name in ("Dockerfile", UV_LOCK, REQUIREMENTS, PROJECT) if (file := source.folder / name).is_file()
+    ]
+    if source.folder / "Dockerfile" not in files:
+        return
+
+    def lacks(requirement: re.Pattern[str]) -> bool:
+        return not any(requirement.search(without_comments(file)) for file in files)
+
+    if uses_kubernetes_models(plan) and lacks(_KUBERNETES_CLIENT):
+        yield (
+            "the handlers use models of the kubernetes client, which the image does not appear to install; add "
+            "kubernetes>=37 to the dependency file, or run `opkit generate dockerfile --force`"
+        )
+    if installation.webhook_certs is Certificates.AUTO and lacks(_WEBHOOKS_EXTRA):
+        yield (
+            "--webhook-certs auto needs opkit's extra `webhooks`, which the image does not appear to install; add it "
+            "where the Dockerfile or the dependency file names opkit, as in [metrics,webhooks]"
+        )
+
+
+def file_with_legacy_opkit(source: BuildContext, *, keeps_dockerfile: bool) -> Path | None:
+    """Return the project's file that makes its image install a release which rejects the current names of options."""
+    files = [source.folder / "Dockerfile" if keeps_dockerfile else None, dependency_file(source.folder)]
+    return next((one for one in files if one and one.is_file() and names_legacy_release(without_comments(one))), None)
+
+
+def outside_dependency_notes(source: BuildContext) -> Iterator[str]:
+    """Yield a line if the project's dependency file is above the build context, as with `src/handlers.py`."""
+    above = (folder for folder in source.folder.parents if folder.is_relative_to(Path.cwd()))
+    if dependency_file(source.folder) is None and (file := next(filter(None, map(dependency_file, above)), None)):
+        yield (
+            f"a generated image does not install {short_path(str(file))}, because it is outside the build context "
+            f"{short_path(str(source.folder))}; to ship the whole project, pass --build-context "
+            f'{os.path.relpath(file.parent)} to every `opkit generate`, or set build-context = "." in [tool.opkit]'
+        )
+
+
+def unused_lock_notes(project: Path) -> Iterator[str]:
+    """Yield a line if a Dockerfile that was generated earlier does not read the project's lock file."""
+    file = dependency_file(project)
+    text = read_optional(project / "Dockerfile")
+    is_generated = text.startswith("# Created by opkit generate")
+    if file and file.name in (UV_LOCK, POETRY_LOCK) and is_generated and not re.search(rf"\b{file.stem}\b", text):
+        yield (
+            f"the Dockerfile ignores {file.name}, so the image may have other versions than your tests; replace it "
+            "with `opkit generate dockerfile --force`"
+        )
+
+
+def kopf_pin_notes(source: BuildContext, kept: Path | None) -> Iterator[str]:
+    """Yield a line if the project excludes every supported kopf, and one if the Dockerfile `kept` would accept that."""
+    file = dependency_file(source.folder)
+    python = DEFAULT
+    with contextlib.suppress(OpkitError):  # an error only if a Dockerfile is generated
+        python = PythonRequirements(source.folder).choose()
+    if file is None or (conflict := kopf_conflict(file, python)) is None:
+        return
+    needed = kopf_version.REQUIREMENT
+    tool = {UV_LOCK: "uv", POETRY_LOCK: "poetry"}.get(file.name)
+    fix = f"run `{tool} add '{needed}'`" if tool else "change or remove that requirement"
+    yield f"{conflict}, but opkit needs {needed}; {fix} before you build the image"
+    if kept is not None and kept.is_file() and _replaces_kopf(kept):
+        yield (
+            f"{kept} installs the project's requirements after opkit, so pip would downgrade or replace kopf, and the "
+            "operator would not start; install both in one pip call, as `opkit generate dockerfile --force` does"
+        )
+
+
+def _replaces_kopf(dockerfile: Path) -> bool:
+    """Return whether a Dockerfile installs opkit, then the project's requirements, and does not check the result."""
+    text = re.sub(r'\\\n|[",\[\]]', " ", without_comments(dockerfile))
+    calls = [one.split() for one in re.findall(r"\bpip3?\s+((?:install|check)\b[^\n;&]*)", text)]
+    last = max((index for index, words in enumerate(calls) if "opkit" in "".join(words)), default=len(calls))
+    later = {word for words in calls[last + 1 :] for word in words}
+    return "check" not in later and not later.isdisjoint({"-r", "--requirement", "."})

@@ -1,0 +1,177 @@
+"""Describe what a generated Dockerfile ignores or can't install in a project, and what to do about it."""
+
+from __future__ import annotations
+
+import importlib.metadata
+from collections.abc import Iterator
+
+from opkit._cli.manifests import git_version
+from opkit._cli.manifests.install_steps import Contents
+from opkit._cli.manifests.project_layout import Layout, Project
+from opkit._cli.manifests.requirements import (
+    POETRY_LOCK,
+    PROJECT,
+    REQUIREMENTS,
+    SETUP,
+    UV_LOCK,
+    name_in,
+    needed_paths,
+    read_toml,
+    requirements_in,
+    table_at,
+)
+from opkit._cli.manifests.wheel import DISTRIBUTION
+from opkit._registry.plan.printing import short_path
+
+_LIST_THEM = f"list its Python packages in {REQUIREMENTS}"
+_INCLUDE_IT = f"put the line `-r {{file}}` into {REQUIREMENTS}"
+
+# How the versions in each kind of file get into an image. The first pattern that matches a file applies.
+_LOCK_FILES = {
+    POETRY_LOCK: f"remove {{used}}, or run `poetry export -o {REQUIREMENTS}`",
+    "pdm.lock": f"run `pdm export --prod -o {REQUIREMENTS}`",
+    "Pipfile.lock": f"run `pipenv requirements > {REQUIREMENTS}`",
+    "pylock*.toml": f"export {REQUIREMENTS} with the tool that wrote it",
+    "pixi.lock": _LIST_THEM,
+    "conda-lock.y*ml": _LIST_THEM,
+    "requirements.lock": _INCLUDE_IT,
+    "requirements[-_.]lock.txt": _INCLUDE_IT,
+    "constraints.txt": f"list the dependencies in {REQUIREMENTS}, with the line `-c {{file}}`",
+    REQUIREMENTS: "add its packages to the project",
+}
+
+# Beside a lock file or requirements.txt, these are usually its input, or for development.
+_OTHER_LISTS = {
+    "Pipfile": f"run `pipenv lock && pipenv requirements > {REQUIREMENTS}`",
+    "environment.y*ml": _LIST_THEM,
+    "pixi.toml": _LIST_THEM,
+    "requirements.in": "run `pip-compile requirements.in`",
+    "*requirements*.txt": _INCLUDE_IT,
+    "requirements/*.txt": _INCLUDE_IT,
+}
+
+
+def notes(contents: Contents, dockerfile: str) -> Iterator[str]:
+    """Yield the notes on a new Dockerfile."""
+    project = contents.project
+    yield from _ignored_files(project)
+    yield from _ignored_declarations(project)
+    yield from _ignored_workspace(project)
+    yield from _unreadable_packages(project)
+    yield from _lock_conflicts(contents)
+    yield from _version_notes(project, dockerfile)
+
+
+def _ignored_files(project: Project) -> Iterator[str]:
+    has_lock = project.file in (UV_LOCK, POETRY_LOCK)
+    remedies = _LOCK_FILES if has_lock or project.file == REQUIREMENTS else _LOCK_FILES | _OTHER_LISTS
+    files: dict[str, str] = {}
+    for pattern, remedy in remedies.items():
+        for path in sorted(project.folder.glob(pattern)):
+            files.setdefault(path.relative_to(project.folder).as_posix(), remedy)
+    for name, remedy in files.items():
+        if name == project.file or name in project.text:
+            continue
+        if has_lock:
+            fix = f"get them into {project.file}, or remove that file"
+        else:
+            fix = remedy.format(file=name, used=project.file)
+        yield (
+            f"the image ignores {name}, and installs {project.file or 'only opkit'}; if the operator needs the "
+            f"versions in {name}, {fix}, and generate the Dockerfile again"
+        )
+
+
+def _ignored_declarations(project: Project) -> Iterator[str]:
+    if project.layout is Layout.REQUIREMENTS and needed_paths(project.folder / REQUIREMENTS) is not None:
+        declared = [*project.table("project").get("dependencies", ()), *project.table("tool.poetry.dependencies")]
+        listed = {name_in(line) for _, line in requirements_in(project.folder / REQUIREMENTS)}
+        if missing := sorted({name_in(str(line)) for line in declared} - listed - {"python", DISTRIBUTION}):
+            yield (
+                f"the image installs {REQUIREMENTS}, and ignores {', '.join(missing)} in {PROJECT}; add what the "
+                f"operator needs to {REQUIREMENTS}"
+            )
+    if project.layout is Layout.POETRY and project.file != POETRY_LOCK:
+        yield (
+            f"the project has no {POETRY_LOCK}, so each build takes the newest allowed versions; run `poetry lock`, "
+            "and generate the Dockerfile again"
+        )
+    if project.layout is Layout.PYPROJECT and project.table("tool.uv").keys() & {"sources", "index"}:
+        yield (
+            f"without a {UV_LOCK} here, the image ignores the sources and indexes in [tool.uv], and looks for those "
+            "packages on PyPI; run `uv lock`, and generate the Dockerfile again"
+        )
+    if project.layout is Layout.HANDLERS_ONLY and project.has_setup_options:
+        yield f"the image ignores setup.cfg; add a {PROJECT} with a [build-system], or a {SETUP}"
+    if project.layout is Layout.HANDLERS_ONLY and project.table("dependency-groups"):
+        yield f"the image ignores [dependency-groups]; list the operator's dependencies in [project] of {PROJECT}"
+
+
+def _ignored_workspace(project: Project) -> Iterator[str]:
+    if project.layout is not Layout.PYPROJECT:
+        return
+    for parent in project.folder.parents:
+        members = table_at(read_toml(parent / UV_LOCK), "manifest").get("members", ())
+        if (name := name_in(str(project.table("project").get("name", "")))) in members:
+            yield (
+                f"the image ignores the workspace's {short_path(str(parent / UV_LOCK))}, which is outside the build "
+                f"context; make the workspace's root depend on {name}, and name it with --build-context"
+            )
+
+
+def _unreadable_packages(project: Project) -> Iterator[str]:
+    for package in project.locked:
+        is_replaced = package.name == DISTRIBUTION and package.kind != "file"  # Poetry can't skip a file
+        if package.is_main and not project.can_read(package) and not is_replaced:
+            yield (
+                f"the image build can't read {package.location}, which {project.file} has for {package.name}; move it "
+                "to a path in the project that .dockerignore allows, or use a URL, and lock again"
+            )
+
+
+def _lock_conflicts(contents: Contents) -> Iterator[str]:
+    """Yield a line for each requirement of opkit that the lock file contradicts, or should have and lacks."""
+    # Imported lazily, because `opkit check` does not need it.
+    from packaging.requirements import Requirement
+
+    project = contents.project
+    if project.locked_opkit and not project.locked_opkit.is_main:
+        yield (
+            f"{project.file} has opkit only in a group or an extra, so the image ignores the locked versions of opkit "
+            "and its dependencies; move it to the main dependencies"
+        )
+    update = "uv lock --upgrade-package" if project.file == UV_LOCK else "poetry update"
+    for needed in map(Requirement, importlib.metadata.requires(DISTRIBUTION) or ()):
+        name = name_in(needed.name)
+        extras = [extra for extra in contents.extras if needed.marker and needed.marker.evaluate({"extra": extra})]
+        if name == "kopf" or (needed.marker and not extras):  # kopf has its own note
+            continue
+        versions = [package.version for package in project.locked if package.name == name and package.is_main]
+        if contents.opkit and versions and all(versions) and not any(needed.specifier.filter(versions)):
+            yield (
+                f"{project.file} has {name} {versions[0]}, but opkit needs {name}{needed.specifier}; run "
+                f"`{update} {name}` before you build the image"
+            )
+        # The locked release's `metrics` extra may not have cryptography, which only --metrics-token needs.
+        is_needed = extras and (name, extras) != ("cryptography", ["metrics"])
+        if project.locked and not contents.opkit and is_needed and not versions:
+            yield (
+                f"{project.file} lacks {name}, which the operator needs; add the extra `{extras[0]}` where {PROJECT} "
+                "names opkit, and lock again"
+            )
+
+
+def _version_notes(project: Project, dockerfile: str) -> Iterator[str]:
+    if "version" in project.table("project"):
+        return
+    for variable, default in project.version_variables.items():
+        if variable in dockerfile:
+            yield (
+                f"the image build has no git history, so the project gets the version {default}; to set it, build with "
+                f"--build-arg {variable}=VERSION"
+            )
+    for plugin in git_version.unsupported_plugins(project.folder) if project.installs_itself else ():
+        yield (
+            f"{plugin} takes the project's version from git, which the image build does not have; configure its "
+            f"default version, or set a static one in {PROJECT}"
+        )

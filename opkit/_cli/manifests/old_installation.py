@@ -1,0 +1,101 @@
+"""Describe how to remove the installation that stays in the cluster when an operator gets another name or namespace."""
+
+from __future__ import annotations
+
+import contextlib
+import shlex
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from typing import NamedTuple
+
+from opkit._cli.manifests import manifests as files
+from opkit._cli.manifests.helm.chart import is_generated
+from opkit._cli.manifests.installation import Installation
+from opkit._cli.manifests.manifests import Manifests, Part
+from opkit._cli.manifests.retention import previous_text
+from opkit._cli.manifests.webhook_changes import MALFORMED
+from opkit._core.api.body import Raw
+from opkit._files import reader
+
+# Webhooks block writes without their Pods, and Pods need their roles to stop. A cluster may lack the last kinds.
+_REMOVAL_ORDER = (
+    files.WEBHOOKS,
+    files.OPERATOR,
+    files.DISRUPTION_BUDGET,
+    files.NETWORK_POLICY,
+    files.RBAC,
+    files.USER_ROLES,
+    files.MONITORING,
+)
+
+_HOLD_USERS_OBJECTS = ("customresourcedefinition.apiextensions.k8s.io", "namespace")
+_DEPLOYMENT = "deployment.apps"
+
+
+class _Reference(NamedTuple):
+    kind: str
+    name: str
+    namespace: str
+
+    @classmethod
+    def to(cls, manifest: Raw) -> _Reference:
+        group = manifest["apiVersion"].rpartition("/")[0]
+        metadata = manifest["metadata"]
+        return cls(f"{manifest['kind'].lower()}.{group}".rstrip("."), metadata["name"], metadata.get("namespace", ""))
+
+
+def kustomize_notes(target: Path, installation: Installation, manifests: Manifests) -> Iterator[str]:
+    """Yield a note and the commands that remove the operator in `target`, if `manifests` would not replace it."""
+    old = next((found for found in _generated_objects(target / files.OPERATOR) if found.kind == _DEPLOYMENT), None)
+    if old is None or (old.name, old.namespace) == (installation.name, installation.namespace):
+        return
+    yield (
+        f"the operator is now {installation.name} in {installation.namespace}, but an installed {old.name} in "
+        f"{old.namespace} keeps running, and both would reconcile the same objects; unless you want both, run these "
+        "commands before you apply the new manifests (they keep the CRDs, your objects and the namespace):"
+    )
+    current = manifests.objects(Part.ALL, monitored=True).values()
+    kept = {_Reference.to(manifest) for objects in current for manifest in objects}
+    listed = previous_text(target / files.KUSTOMIZATION)
+    for name in _REMOVAL_ORDER:
+        objects = [found for found in _generated_objects(target / name) if found not in kept]
+        if objects and name == files.MONITORING and name not in listed:
+            yield f"and if you have applied {name}:"
+        yield from (f"  {command}" for command in _delete_commands(objects))
+
+
+def _generated_objects(file: Path) -> list[_Reference]:
+    """Return the objects that opkit has generated in a file, except those whose deletion would delete others."""
+    text = previous_text(file)
+    with contextlib.suppress(*MALFORMED):
+        documents = reader.parse_documents(text, file) if text.startswith(files.MARK) else []
+        return [found for found in map(_Reference.to, filter(None, documents)) if found.kind not in _HOLD_USERS_OBJECTS]
+    return []
+
+
+def _delete_commands(objects: Iterable[_Reference]) -> Iterator[str]:
+    """Yield the commands that delete objects. The Deployment's comes first, and waits until its Pods are gone."""
+    command = ("kubectl", "delete", "--ignore-not-found")
+    by_namespace: dict[str, list[str]] = {}
+    for kind, name, namespace in objects:
+        if kind == _DEPLOYMENT:
+            yield shlex.join([*command, "-n", namespace, f"{kind}/{name}", "--cascade=foreground"])
+        else:
+            by_namespace.setdefault(namespace, []).append(f"{kind}/{name}")
+    for namespace, names in by_namespace.items():
+        yield shlex.join([*command, *(("-n", namespace) if namespace else ()), *names])
+
+
+def chart_notes(target: Path, installation: Installation, *, keeps_name: bool) -> Iterator[str]:
+    """Yield a line if the chart in `target` gets another name, or may be meant for another namespace."""
+    if not is_generated(target):
+        return
+    with contextlib.suppress(*MALFORMED):
+        old_name = reader.read_documents(target / "Chart.yaml")[0]["name"]
+        # A chart does not record the namespace of its release.
+        if installation.is_namespace_named or (old_name != installation.name and not keeps_name):
+            yield (
+                f"an installed release of {old_name} keeps running beside one with another name or namespace; to move "
+                "it, run `helm uninstall RELEASE -n NAMESPACE --wait`, which keeps the generated CRDs and your "
+                "objects, and install with --take-ownership"
+            )

@@ -1,0 +1,125 @@
+"""Test what `opkit generate` makes of an existing project's files. tests/e2e/test_image.py follows the Dockerfiles."""
+
+import pytest
+
+from tests.support.project_layouts import (
+    DYNAMIC,
+    MODULES,
+    POETRY_APPLICATION,
+    POETRY_CORE,
+    POETRY_PACKAGE,
+    SETUPTOOLS,
+    SETUPTOOLS_SCM,
+    WHEEL,
+    built_by,
+)
+
+PROJECT = '[project]\nname = "shop"\nversion = "1"\ndependencies = ["Some_Client>=1"]\n'
+
+
+@pytest.fixture
+def generate(write, opkit_command):
+    def generate(files, *words):
+        write(MODULES | files)
+        result = opkit_command("generate", "dockerfile", "--out=-", *words)
+        assert result.exit_code == 0, result.output
+        return result
+
+    return generate
+
+
+def poetry_lock(name, version="1", rest=""):
+    lock = f'[[package]]\nname = "{name}"\nversion = "{version}"\n{rest}'
+    return {"pyproject.toml": POETRY_APPLICATION, "poetry.lock": lock}
+
+
+def uv_lock_with_old_click(root):
+    lock = (
+        f'[[package]]\nname = "shop"\nsource = {{ virtual = "." }}\n{root} = [{{ name = "click" }}]\n'
+        '[[package]]\nname = "click"\nversion = "8.1.7"\nsource = { registry = "https://example.com" }'
+    )
+    return {"pyproject.toml": PROJECT, "uv.lock": lock}
+
+
+@pytest.mark.parametrize(("mode", "is_installed"), [(POETRY_PACKAGE, True), (POETRY_APPLICATION, False)])
+def test_poetry_installs_its_lock_file_before_the_project_is_copied(generate, mode, is_installed):
+    result = generate({**poetry_lock("six"), "pyproject.toml": POETRY_CORE + mode, "shop/__init__.py": ""})
+    text = result.stdout
+    assert text.index("poetry.lock") < text.index('"poetry", "install"') < text.index("COPY . ")
+    assert ('"."' in text) is is_installed and "#" not in result.stderr
+
+
+@pytest.mark.parametrize(("listing", "is_helped"), [("", True), ('[tool.setuptools]\npy-modules = ["models"]', False)])
+def test_setuptools_never_has_to_choose_among_modules(generate, listing, is_helped):
+    assert ("package_dir" in generate({"pyproject.toml": PROJECT + listing}).stdout) is is_helped
+
+
+@pytest.mark.parametrize(("fallback", "version"), [("", "0.0.0"), ('fallback_version = "2.1"', "2.1")])
+def test_a_version_from_git_becomes_a_build_argument(generate, fallback, version):
+    result = generate({"pyproject.toml": DYNAMIC + SETUPTOOLS_SCM + fallback})
+    assert f"ARG SETUPTOOLS_SCM_PRETEND_VERSION={version}\n" in result.stdout and "--build-arg" in result.stderr
+
+
+IN_PROJECT = f'source = {{type = "file", url = "{WHEEL}"}}'
+
+
+@pytest.mark.parametrize(
+    ("files", "note"),
+    [
+        ({"pyproject.toml": PROJECT, "pdm.lock": ""}, "pdm export"),
+        ({"Pipfile.lock": ""}, "ignores Pipfile.lock, and installs only opkit"),
+        ({"pyproject.toml": PROJECT, "pylock.prod.toml": ""}, "ignores pylock.prod.toml"),
+        ({"requirements/base.txt": ""}, "-r requirements/base.txt"),
+        ({"environment.yml": ""}, "ignores environment.yml"),
+        ({"setup.cfg": "[options]\n"}, "ignores setup.cfg"),
+        ({"pyproject.toml": '[dependency-groups]\nmain = ["six"]'}, "ignores [dependency-groups]"),
+        ({**poetry_lock("six"), "requirements.txt": ""}, "ignores poetry.lock, and installs requirements.txt"),
+        ({**poetry_lock("six"), "uv.lock": ""}, "ignores poetry.lock, and installs uv.lock"),
+        ({"pyproject.toml": PROJECT, "requirements.txt": "six"}, "ignores some-client in pyproject.toml"),
+        ({"pyproject.toml": f"{PROJECT}[tool.uv.sources]"}, "run `uv lock`"),
+        ({"pyproject.toml": POETRY_APPLICATION}, "run `poetry lock`"),
+        ({"pyproject.toml": built_by("hatchling.build", "versioningit") + DYNAMIC}, "versioningit takes"),
+        (poetry_lock("click", "8.1.7"), "`poetry update click`"),
+        (poetry_lock("kopf", "1.37.2"), "`poetry add 'kopf"),
+        (uv_lock_with_old_click("dependencies"), "`uv lock --upgrade-package click`"),
+        (poetry_lock("lib", rest='source = {type = "directory", url = "../lib"}'), "can't read ../lib"),
+        (poetry_lock("opkit-k8s", rest=IN_PROJECT), "add the extra `metrics`"),
+        (poetry_lock("opkit-k8s", rest=f'groups = ["dev"]\n{IN_PROJECT}'), "move it to the main dependencies"),
+        ({**poetry_lock("six"), ".dockerignore": "*.lock"}, "add the line !poetry.lock"),
+        ({**poetry_lock("six"), "Dockerfile": "# Created by opkit generate."}, "the Dockerfile ignores poetry.lock"),
+    ],
+)
+@pytest.mark.full(keep=6)
+def test_what_the_image_would_miss_is_reported(generate, files, note):
+    assert note in generate(files).stderr
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"requirements.txt": "-r requirements.lock", "requirements.lock": "", "requirements-dev.txt": ""},
+        {"pyproject.toml": PROJECT, "requirements.txt": "some.client==1"},
+        {"pyproject.toml": PROJECT, "requirements.txt": "-e ."},
+        poetry_lock("click", "8.1.7", 'groups = ["dev"]'),
+        uv_lock_with_old_click("dev-dependencies.dev"),
+    ],
+)
+@pytest.mark.full(keep=2)
+def test_a_project_that_is_installed_as_declared_gets_no_note(generate, files):
+    assert "#" not in generate(files).stderr
+
+
+def test_a_build_context_above_the_handlers_ships_the_whole_project(generate, opkit_command):
+    files = {f"src/{name}": text for name, text in MODULES.items()} | {"pyproject.toml": SETUPTOOLS + PROJECT}
+    assert "pass --build-context . " in generate(files, "src").stderr
+    result = generate({"pyproject.toml": f'{PROJECT}[tool.opkit]\nbuild-context = "."'}, "src")
+    assert "dependencies.txt" in result.stdout and '"/app/src/handlers.py"' in result.stdout
+    assert "build context" not in result.stderr
+    assert "- /app/src/handlers.py" in opkit_command("generate", "operator", "src").stdout
+    assert "does not contain the handlers" in opkit_command("generate", "--build-context=src").stderr
+
+
+def test_the_lock_file_of_a_workspace_is_reported_for_its_member(generate):
+    member = {f"shop/{name}": text for name, text in {**MODULES, "pyproject.toml": PROJECT}.items()}
+    result = generate({**member, "uv.lock": '[manifest]\nmembers = ["shop"]'}, "shop")
+    assert "ignores the workspace's uv.lock" in result.stderr

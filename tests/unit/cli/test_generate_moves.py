@@ -1,0 +1,49 @@
+"""Test that `opkit generate` says how to remove the installation under an operator's earlier name or namespace."""
+
+import pytest
+
+from tests.unit.cli.test_generate import HANDLERS
+
+WEBHOOK = '\n@opkit.validate("configmaps")\ndef validate(body): ...\n'
+
+
+@pytest.fixture
+def generate(write, opkit_command):
+    write(handlers=HANDLERS + WEBHOOK)
+
+    def generate(words):
+        result = opkit_command("generate", *words.split(), "--out=config")
+        assert result.exit_code == 0, result.output
+        return result.stderr
+
+    return generate
+
+
+def deleted(notes):
+    commands = (line.split() for line in notes.splitlines() if line.startswith("  kubectl delete"))
+    return [word for command in commands for word in command if "/" in word]
+
+
+@pytest.mark.parametrize("words", ["--name=new", "--name=old --operator-namespace=ops", "operator --name=new"])
+def test_the_old_installation_is_removed_in_a_safe_order(generate, words):
+    generate("--name=old")
+    notes = generate(words)
+    assert "old in old-system keeps running" in notes
+    webhook, deployment, *others = deleted(notes)
+    assert webhook.startswith("validatingwebhookconfiguration") and deployment == "deployment.apps/old"
+    assert {"serviceaccount/old", "clusterrolebinding.rbac.authorization.k8s.io/old"} <= set(others)
+    assert "keeps running" not in generate(words)
+
+
+def test_the_namespace_and_the_objects_that_both_installations_have_stay(generate, folder):
+    generate("--name=old --lease=shared --lease-namespace=locks")
+    with (folder / "config/operator.yaml").open("a") as file:  # where an earlier release had it
+        file.write("---\n" + (folder / "config/namespace.yaml").read_text())
+    objects = deleted(generate("--name=new --lease=shared --lease-namespace=locks"))
+    assert objects and not [name for name in objects if name.startswith(("namespace", "lease", "customresource"))]
+
+
+@pytest.mark.parametrize("words", ["--name=new", "--name=old --operator-namespace=ops"])
+def test_a_chart_names_its_old_release(generate, words):
+    assert "keeps running" not in generate("helm --name=old") + generate("helm --name=old")
+    assert "release of old keeps running" in generate(f"helm {words}")
