@@ -90,7 +90,7 @@ class Layout:
 LAYOUTS = {
     "poetry-package": Layout(POETRY_CORE + POETRY_PACKAGE + POETRY_NEEDS, SRC, "poetry"),
     "poetry-application": Layout(POETRY_CORE + POETRY_APPLICATION + POETRY_NEEDS, MODULES, "poetry", ""),
-    "poetry-without-lock": Layout(POETRY_CORE + POETRY_APPLICATION + POETRY_NEEDS, MODULES, check=""),
+    "poetry-without-lock": Layout(POETRY_CORE + POETRY_APPLICATION + POETRY_NEEDS, SRC, check=""),
     "poetry-without-module": Layout(POETRY_CORE + PROJECT, MODULES, "poetry", ""),
     "poetry-without-backend": Layout(POETRY_PACKAGE + POETRY_NEEDS, SRC, "poetry"),
     "poetry-with-paths": Layout(
@@ -114,7 +114,9 @@ LAYOUTS = {
             "setup.py": "import setuptools as s; s.setup(name='shop', version='1.0', install_requires='tenacityRANGE')",
         },
     ),
-    "requirements": Layout(SETUPTOOLS + PROJECT.replace("RANGE", ""), {**SRC, "requirements.txt": "tenacityRANGE"}),
+    "requirements": Layout(
+        SETUPTOOLS + PROJECT.replace("RANGE", ""), {**SRC, "requirements.txt": "tenacityRANGE"}, check=""
+    ),
     "requirements-above-handlers": Layout(
         "",
         {
@@ -127,6 +129,12 @@ LAYOUTS = {
     ),
     "uv-application": Layout(f'{PROJECT}[dependency-groups]\ndev = ["iniconfig"]\n', MODULES, "uv", ""),
     "uv-package": Layout(SETUPTOOLS + PROJECT, FLAT, "uv"),
+    "uv-with-data": Layout(
+        f"{PROJECT}[tool.uv]\npackage = true\n",
+        {**SRC, "src/shop/pod.yaml": ""},
+        "uv",
+        "assert (resources.files('shop') / 'pod.yaml').is_file()",
+    ),
     "git-setuptools": Layout(
         SETUPTOOLS_SCM + DYNAMIC,
         {**SRC, "src/shop/pod.yaml": ""},

@@ -70,9 +70,28 @@ _TEMPLATE = _CREDENTIAL_NAMES + _LOCAL_FILES + _KEEP
 _BY_NAME = IgnoreRules(_CREDENTIAL_NAMES)
 
 
-def previous_text(context: Path, target: Path) -> str:
-    """Return the text whose lines a new .dockerignore in `target` must keep. Raises `OpkitError`."""
-    file = target / NAME if (target / NAME).exists() else ignore_file(context)
+def previous_text(context: Path, subdirectory: str, target: Path) -> str:
+    """
+    Return the text whose lines a new .dockerignore in `target` must keep. Raises `OpkitError`.
+
+    That includes the lines of the handlers' `subdirectory`, which may have been the build context so far.
+    """
+    text = _read(target / NAME if (target / NAME).exists() else ignore_file(context))
+    if not subdirectory:
+        return text
+    moved = _moved_patterns(_read(ignore_file(context / subdirectory)), pattern_for(subdirectory))
+    return "".join(f"{line}\n" for line in moved if line not in text.splitlines()) + text
+
+
+def _moved_patterns(text: str, subdirectory: str) -> Iterator[str]:
+    """Yield the patterns of a subdirectory's .dockerignore for the directory above, except those that it also gets."""
+    for line in map(str.strip, text.splitlines()):
+        is_inherited = "**/" in line and line in _TEMPLATE.splitlines()
+        if line and not line.startswith("#") and not is_inherited:
+            yield f"{'!' if line.startswith('!') else ''}{subdirectory}/{line.removeprefix('!').lstrip(' /')}"
+
+
+def _read(file: Path) -> str:
     try:
         return reader.read_text(file)
     except FileNotFoundError:
@@ -139,6 +158,20 @@ def exposure_notes(context: Path) -> Iterator[str]:
         yield (
             f"{pattern} may hold credentials, and can get into the image; add the line {pattern} to the end of "
             f"{short_path(str(ignore_file(context)))}, or !{pattern} if the operator needs it"
+        )
+
+
+def subdirectory_notes(context: Path, subdirectory: str) -> Iterator[str]:
+    """Yield a line if the image gets files that the .dockerignore of the handlers' subdirectory excludes."""
+    file = ignore_file(context / subdirectory)
+    if not subdirectory or not file.is_file():
+        return
+    rules = IgnoreRules("\n".join(_moved_patterns(read_optional(file), pattern_for(subdirectory))))
+    if paths := list(filter(rules.excludes, _files(context, IgnoreRules.of(context)))):
+        yield (
+            f"{short_path(str(file))} does not apply in this build context, so the image gets files such as "
+            f"{pattern_for(paths[-1])}; move its lines to the end of {short_path(str(ignore_file(context)))}, with the "
+            f"prefix {subdirectory}/"
         )
 
 

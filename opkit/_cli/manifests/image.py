@@ -55,8 +55,8 @@ class BuildContext:
 
     folder: Path
     handlers: tuple[str, ...]
-    is_widened: bool = False
-    """Whether the user chose a directory above the handlers."""
+    subdirectory: str = ""
+    """The handlers' directory, if the user chose a build context above it."""
 
     @classmethod
     def of(cls, paths: Iterable[str], modules: Iterable[str], chosen: str | None = None) -> BuildContext:
@@ -73,12 +73,14 @@ class BuildContext:
         if chosen is not None:
             folder = Path(os.path.abspath(chosen))
             places = [Path(os.path.abspath(path)) for path in places]
-            if not Path(os.path.abspath(smallest)).is_relative_to(folder):
+            smallest = Path(os.path.abspath(smallest))
+            if not smallest.is_relative_to(folder):
                 raise OpkitError(
                     f"--build-context {chosen} does not contain the handlers; name {smallest} or a directory above it"
                 )
         found = [(Path(HOME) / path.relative_to(folder)).as_posix() for path in places]
-        return cls(folder, (*found, *(f"--module={module}" for module in modules)), folder != smallest)
+        subdirectory = "/".join(smallest.relative_to(folder).parts)
+        return cls(folder, (*found, *(f"--module={module}" for module in modules)), subdirectory)
 
 
 class Image:
@@ -95,7 +97,7 @@ class Image:
         self.opkit = opkit or (None if project.provides_opkit else OpkitSource())
         """Where the Dockerfile installs opkit from; `None` if the project's dependencies include it."""
         self._source = source
-        self._contents = Contents(project, self.opkit, _extras(plan, installation), source.is_widened)
+        self._contents = Contents(project, self.opkit, _extras(plan, installation), source.subdirectory)
 
     def dockerfile(self) -> str:
         """Return the contents of the Dockerfile. Raises `OpkitError`."""

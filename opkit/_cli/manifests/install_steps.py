@@ -32,8 +32,6 @@ _POETRY = ("poetry", "install", "--no-interaction", "--no-plugins", "--only=main
 _RUNTIME = ("dumb-init", "uvloop")
 _GIT = "command -v git || (apt-get update && apt-get install -y --no-install-recommends git openssh-client)"
 
-_ADD_TO_PATH = f"import site; print('{HOME}', file=open(site.getsitepackages()[0] + '/project.pth', 'w'))"
-
 _LOCKED = "/venv/locked.txt"
 _LIST = "dependencies.txt"
 _PRINT_LIST = f"print(*names, sep='\\n', file=open('{_LIST}', 'w'))"
@@ -49,8 +47,8 @@ class Contents:
     opkit: OpkitSource | None
     """Where opkit comes from; `None` if the project's dependencies include it."""
     extras: Sequence[str]
-    has_nested_handlers: bool
-    """Whether loading the handlers would not put the project's directory on the module path."""
+    subdirectory: str
+    """The handlers' directory, if that is not the project's."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -70,12 +68,19 @@ def steps_for(contents: Contents) -> Steps:
     url = contents.opkit.url if contents.opkit else None
     # Poetry has its own git client.
     dependencies = "" if contents.project.layout is Layout.POETRY else contents.project.text
-    if re.search(r"git\+|\bgit = ", f"{url} {dependencies}"):
-        steps = dataclasses.replace(steps, build=[_run("sh", "-c", _GIT), *steps.build])
-    if contents.has_nested_handlers:
-        comment = "# Make the project importable. PYTHONPATH would let its files hide the standard library."
-        steps = dataclasses.replace(steps, build=[*steps.build, comment, _run("/venv/bin/python", "-c", _ADD_TO_PATH)])
-    return steps
+    git = [_run("sh", "-c", _GIT)] if re.search(r"git\+|\bgit = ", f"{url} {dependencies}") else []
+    return dataclasses.replace(steps, build=[*git, *steps.build, *_extend_module_path(contents)])
+
+
+def _extend_module_path(contents: Contents) -> Iterator[str]:
+    """Yield the instructions that make the project's code importable, whether or not it is installed."""
+    paths = [HOME] if contents.subdirectory else []
+    if contents.project.has_src:
+        paths.append(f"{HOME}/src")
+    if paths:
+        file = "open(site.getsitepackages()[0] + '/project.pth', 'w')"
+        yield "# Make the project importable. PYTHONPATH would let its files hide the standard library."
+        yield _run("/venv/bin/python", "-c", f"import site; print(*{paths}, sep='\\n', file={file})")
 
 
 def _handlers_only(contents: Contents) -> Steps:
@@ -91,8 +96,6 @@ def _requirements(contents: Contents) -> Steps:
         build += [*_install_opkit(contents, *_PIP), _run(*_PIP, "-r", REQUIREMENTS), *_check(*_PIP_CHECK)]
     else:
         build += _install_together(contents, REQUIREMENTS)
-    if project.installs_itself:
-        return Steps(build, [*_copy_project(project), *_install_project(project)])
     return Steps(build, [_copy_built_project(project) if paths is None else _COPY_ALL])
 
 
@@ -133,12 +136,9 @@ def _list_dependencies(project: Project) -> Iterator[str]:
 def _uv(contents: Contents) -> Steps:
     project = contents.project
     skipped = ("--no-install-package", DISTRIBUTION) if project.locked_opkit and contents.opkit else ()
-    # uv ignores the skipped package beside --only-install-local.
-    local = [package.name for package in project.locked if package.is_local and package.name != DISTRIBUTION]
-    selected = [f"--only-install-package={name}" for name in local] if skipped else ["--only-install-local"]
     sync = ("uv", "sync", "--frozen", "--no-dev", *(() if _is_editable(project) else ("--no-editable",)))
     build = [
-        _run("pip", "install", "--no-cache-dir", "uv"),
+        _run("pip", "install", "--no-cache-dir", project.uv_requirement),
         "ENV UV_PROJECT_ENVIRONMENT=/venv UV_NO_CACHE=1",
         "# The last stage has only the base image's Python.",
         "ENV UV_PYTHON=/venv/bin/python UV_PYTHON_DOWNLOADS=never",
@@ -147,7 +147,7 @@ def _uv(contents: Contents) -> Steps:
         # These come second, because that `uv sync` removes packages that are not in the lock file.
         *_add_to_locked(contents, *_UV_PIP),
         *_copy_project(project),
-        *_build(project, *sync, "--inexact", *(selected or skipped)),
+        *_build(project, *sync, "--inexact", *skipped),
         *_check_uv_lock(project),
         *(_check("uv", "pip", "check", "--python", "/venv") if contents.opkit else ()),
     ]
@@ -170,7 +170,7 @@ def _check_uv_lock(project: Project) -> Iterator[str]:
 def _poetry(contents: Contents) -> Steps:
     project = contents.project
     build = [
-        _run("pip", "install", "--no-cache-dir", "poetry>=2,<3"),
+        _run("pip", "install", "--no-cache-dir", project.poetry_requirement),
         "ENV VIRTUAL_ENV=/venv",
         *_copy_for_poetry(project),
         _run(*_POETRY, "--no-root", "--no-directory"),
@@ -248,8 +248,8 @@ def _copy_project(project: Project) -> Iterator[str]:
 
 
 def _copy_built_project(project: Project) -> str:
-    # A plugin may have written a version module into the source tree.
-    return f"COPY --from=build {HOME} {HOME}" if project.version_variables else _COPY_ALL
+    # The build may have written a version module or an extension into the source tree.
+    return f"COPY --from=build {HOME} {HOME}" if _is_editable(project) else _COPY_ALL
 
 
 def _install_project(project: Project) -> Iterator[str]:
@@ -257,8 +257,10 @@ def _install_project(project: Project) -> Iterator[str]:
 
 
 def _is_editable(project: Project) -> bool:
-    """Return whether a wheel would have the wrong files. A version plugin may also ask git for the data files."""
-    return bool(project.version_variables) or project.has_unlisted_modules
+    """Return whether a wheel could lack files: setuptools omits unlisted data, and a plugin may ask git for it."""
+    return (
+        bool(project.version_variables) or project.has_unlisted_modules or (project.has_src and project.uses_setuptools)
+    )
 
 
 def _build(project: Project, *command: str) -> Iterator[str]:

@@ -14,8 +14,8 @@ from opkit._cli.manifests.requirements import (
     REQUIREMENTS,
     SETUP,
     UV_LOCK,
+    local_paths,
     name_in,
-    needed_paths,
     read_toml,
     requirements_in,
     table_at,
@@ -55,6 +55,9 @@ def notes(contents: Contents, dockerfile: str) -> Iterator[str]:
     """Yield the notes on a new Dockerfile."""
     project = contents.project
     yield from _ignored_files(project)
+    if project.layout is Layout.REQUIREMENTS:
+        yield from _requirements_notes(project)
+    yield from _ignored_member(contents)
     yield from _ignored_declarations(project)
     yield from _ignored_workspace(project)
     yield from _unreadable_packages(project)
@@ -82,15 +85,33 @@ def _ignored_files(project: Project) -> Iterator[str]:
         )
 
 
-def _ignored_declarations(project: Project) -> Iterator[str]:
-    if project.layout is Layout.REQUIREMENTS and needed_paths(project.folder / REQUIREMENTS) is not None:
-        declared = [*project.table("project").get("dependencies", ()), *project.table("tool.poetry.dependencies")]
-        listed = {name_in(line) for _, line in requirements_in(project.folder / REQUIREMENTS)}
-        if missing := sorted({name_in(str(line)) for line in declared} - listed - {"python", DISTRIBUTION}):
+def _requirements_notes(project: Project) -> Iterator[str]:
+    """Yield a line for each path of requirements.txt that the build lacks, and for what the file leaves out."""
+    root = project.folder.resolve()
+    paths = local_paths(root / REQUIREMENTS)
+    for path in paths:
+        if not path.is_relative_to(root):
             yield (
-                f"the image installs {REQUIREMENTS}, and ignores {', '.join(missing)} in {PROJECT}; add what the "
-                f"operator needs to {REQUIREMENTS}"
+                f"the image build can't read {short_path(str(path))}, which {REQUIREMENTS} names; move it into the "
+                "project, or use a URL"
             )
+    if root in paths:
+        return
+    declared = [*project.table("project").get("dependencies", ()), *project.table("tool.poetry.dependencies")]
+    listed = {name_in(line) for _, line in requirements_in(root / REQUIREMENTS)}
+    if missing := sorted({name_in(str(line)) for line in declared} - listed - {"python", DISTRIBUTION}):
+        yield (
+            f"the image installs {REQUIREMENTS}, and ignores {', '.join(missing)} in {PROJECT}; add what the "
+            f"operator needs to {REQUIREMENTS}"
+        )
+    if project.is_package and (project.has_src or project.version_variables):
+        yield (
+            "the image can import the project, but does not install it; if the operator needs its version or entry "
+            f"points, add the line `-e .` to {REQUIREMENTS}, and generate the Dockerfile again"
+        )
+
+
+def _ignored_declarations(project: Project) -> Iterator[str]:
     if project.layout is Layout.POETRY and project.file != POETRY_LOCK:
         yield (
             f"the project has no {POETRY_LOCK}, so each build takes the newest allowed versions; run `poetry lock`, "
@@ -105,6 +126,15 @@ def _ignored_declarations(project: Project) -> Iterator[str]:
         yield f"the image ignores setup.cfg; add a {PROJECT} with a [build-system], or a {SETUP}"
     if project.layout is Layout.HANDLERS_ONLY and project.table("dependency-groups"):
         yield f"the image ignores [dependency-groups]; list the operator's dependencies in [project] of {PROJECT}"
+
+
+def _ignored_member(contents: Contents) -> Iterator[str]:
+    for package in contents.project.locked:
+        if package.is_local and not package.is_main and f"{contents.subdirectory}/".startswith(f"{package.location}/"):
+            yield (
+                f"the image ignores the dependencies of {package.name}, which has the handlers; add {package.name} to "
+                f"the dependencies in the top {PROJECT}, lock, and generate the Dockerfile again"
+            )
 
 
 def _ignored_workspace(project: Project) -> Iterator[str]:

@@ -28,7 +28,8 @@ _REMOVAL_ORDER = (
     files.MONITORING,
 )
 
-_HOLD_USERS_OBJECTS = ("customresourcedefinition.apiextensions.k8s.io", "namespace")
+# CRDs and namespaces take users' objects with them, and a fencing policy keeps reading its Lease.
+_NEVER_DELETED = ("customresourcedefinition.apiextensions.k8s.io", "namespace", "lease.coordination.k8s.io")
 _DEPLOYMENT = "deployment.apps"
 
 
@@ -65,11 +66,11 @@ def kustomize_notes(target: Path, installation: Installation, manifests: Manifes
 
 
 def _generated_objects(file: Path) -> list[_Reference]:
-    """Return the objects that opkit has generated in a file, except those whose deletion would delete others."""
+    """Return the objects that opkit has generated in a file, except those that must outlast the operator."""
     text = previous_text(file)
     with contextlib.suppress(*MALFORMED):
         documents = reader.parse_documents(text, file) if text.startswith(files.MARK) else []
-        return [found for found in map(_Reference.to, filter(None, documents)) if found.kind not in _HOLD_USERS_OBJECTS]
+        return [found for found in map(_Reference.to, filter(None, documents)) if found.kind not in _NEVER_DELETED]
     return []
 
 
@@ -80,6 +81,8 @@ def _delete_commands(objects: Iterable[_Reference]) -> Iterator[str]:
     for kind, name, namespace in objects:
         if kind == _DEPLOYMENT:
             yield shlex.join([*command, "-n", namespace, f"{kind}/{name}", "--cascade=foreground"])
+        elif kind.endswith(".monitoring.coreos.com"):  # kubectl deletes nothing if one kind is not installed
+            yield shlex.join([*command, "-n", namespace, f"{kind}/{name}"])
         else:
             by_namespace.setdefault(namespace, []).append(f"{kind}/{name}")
     for namespace, names in by_namespace.items():

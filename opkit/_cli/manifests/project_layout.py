@@ -18,6 +18,7 @@ from opkit._cli.manifests.requirements import (
     SETUP,
     UV_LOCK,
     dependency_file,
+    from_poetry,
     name_in,
     read_optional,
     read_toml,
@@ -126,23 +127,46 @@ class Project:
         return bool(re.search(r"^\[(metadata|options)\]", read_optional(self.folder / "setup.cfg"), re.MULTILINE))
 
     @property
-    def has_src_package(self) -> bool:
-        """Return whether the project has code that can be imported only after it is installed."""
-        return self.is_package and any((self.folder / "src").rglob("*.py"))
+    def has_src(self) -> bool:
+        """Return whether the project has code in the directory `src`."""
+        return any((self.folder / "src").rglob("*.py"))
+
+    @property
+    def uses_setuptools(self) -> bool:
+        """Return whether setuptools would build the project."""
+        if self._backend:
+            return self._backend.startswith("setuptools")
+        # Without a build system, uv builds a project only on request.
+        return self.file != UV_LOCK or self.table("tool.uv").get("package") is True
 
     @property
     def has_unlisted_modules(self) -> bool:
         """Return whether setuptools would have to guess which top-level files and directories are the package."""
         is_listed = not self.table("tool.setuptools").keys().isdisjoint({"packages", "py-modules", "package-dir"})
         is_configured = is_listed or self.has_setup_options or (self.folder / SETUP).is_file()
-        # uv builds a project only if it has a build system.
-        is_setuptools = self._backend.startswith("setuptools") if self._backend else self.file != UV_LOCK
-        return is_setuptools and not is_configured and not (self.folder / "src").is_dir()
+        return self.uses_setuptools and not is_configured and not (self.folder / "src").is_dir()
 
     @property
     def installs_itself(self) -> bool:
         """Return whether the image has the project as an installed package."""
-        return self.has_src_package if self.layout is Layout.REQUIREMENTS else bool(self.file) and self.is_package
+        return self.file not in (None, REQUIREMENTS) and self.is_package
+
+    @property
+    def uv_requirement(self) -> str:
+        """Return the pip requirement for a uv that accepts the project."""
+        settings = self.table("tool.uv") | read_toml(self.folder / "uv.toml")
+        version = str(settings.get("required-version", ""))
+        return f"uv=={version}" if version[:1].isdigit() else f"uv{version}"
+
+    @property
+    def poetry_requirement(self) -> str:
+        """Return the pip requirement for a Poetry that accepts the project."""
+        poetry = self.table("tool.poetry")
+        sources = [source for source in poetry.get("source", ()) if isinstance(source, dict)]
+        # Poetry 2 rejects these priorities, both as keys and as values.
+        if any(name in (*source, source.get("priority")) for source in sources for name in ("default", "secondary")):
+            return "poetry>=1.8,<2"
+        return f"poetry{from_poetry(str(poetry.get('requires-poetry') or '>=2,<3'))}"
 
     @property
     def has_path_dependency(self) -> bool:

@@ -98,13 +98,18 @@ def name_in(requirement: str) -> str:
     return re.sub(r"[-_.]+", "-", name).lower()
 
 
-def needed_paths(file: Path) -> list[str] | None:
-    """Return the paths in the project that pip reads for a requirements file, or `None` if it may read any."""
-    project = file.parent.resolve()
+def local_paths(file: Path) -> list[Path]:
+    """Return a requirements file, those that it includes, and the paths that they name."""
     included: set[Path] = set()
     lines = [line for _, line in _lines(file, included)]
     local = [found[1] for line in lines if (found := _LOCAL.match(line)) and not _URL.match(found[1])]
-    paths = [*included, *((project / path).resolve() for path in local)]
+    return [*sorted(included), *((file.parent / path).resolve() for path in local)]
+
+
+def needed_paths(file: Path) -> list[str] | None:
+    """Return the paths in the project that pip reads for a requirements file, or `None` if it may read any."""
+    project = file.parent.resolve()
+    paths = local_paths(file)
     if not all(path.exists() and project in path.parents for path in paths) or file.is_symlink():
         return None
     names = sorted({path.relative_to(project).as_posix() for path in paths})

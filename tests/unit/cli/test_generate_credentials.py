@@ -135,6 +135,16 @@ def test_force_does_not_replace_an_ignore_file_that_it_cannot_read(generate, opk
     assert (folder / ".dockerignore").read_bytes().endswith(b"local\n") and not (folder / "config").exists()
 
 
+def test_a_wider_build_context_keeps_the_exclusions_of_the_handlers_directory(generate, write, folder):
+    files = {"src/handlers.py": HANDLERS, "src/token.txt": "x", "src/.netrc": "x"}
+    write({**files, ".dockerignore": "docs"})
+    generate("dockerfile", "src")
+    append(folder / "src", "/token.txt")
+    assert "such as src/token.txt" in generate("dockerfile", "src", "--build-context=.")
+    assert generate("dockerfile", "src", "--build-context=.", "--force") == ""
+    assert included(folder, [*files, "docs"]) == {"src/handlers.py"}
+
+
 def test_force_does_not_write_through_a_link(generate, write, folder):
     write({".gitignore": "local\n"})
     (folder / ".dockerignore").symlink_to(".gitignore")

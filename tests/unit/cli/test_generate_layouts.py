@@ -60,6 +60,19 @@ def test_a_version_from_git_becomes_a_build_argument(generate, fallback, version
     assert f"ARG SETUPTOOLS_SCM_PRETEND_VERSION={version}\n" in result.stdout and "--build-arg" in result.stderr
 
 
+@pytest.mark.parametrize(
+    ("lock", "settings", "tool"),
+    [
+        ("poetry.lock", "[[tool.poetry.source]]\ndefault = true", "poetry>=1.8,<2"),
+        ("poetry.lock", '[[tool.poetry.source]]\npriority = "secondary"', "poetry>=1.8,<2"),
+        ("poetry.lock", '[tool.poetry]\nrequires-poetry = "2.1.3"', "poetry==2.1.3"),
+        ("uv.lock", '[tool.uv]\nrequired-version = "<0.10"', "uv<0.10"),
+    ],
+)
+def test_the_build_uses_a_tool_that_accepts_the_project(generate, lock, settings, tool):
+    assert f'"{tool}"' in generate({lock: "", "pyproject.toml": settings}).stdout
+
+
 IN_PROJECT = f'source = {{type = "file", url = "{WHEEL}"}}'
 
 
@@ -70,6 +83,8 @@ IN_PROJECT = f'source = {{type = "file", url = "{WHEEL}"}}'
         ({"Pipfile.lock": ""}, "ignores Pipfile.lock, and installs only opkit"),
         ({"pyproject.toml": PROJECT, "pylock.prod.toml": ""}, "ignores pylock.prod.toml"),
         ({"requirements/base.txt": ""}, "-r requirements/base.txt"),
+        ({"requirements.txt": "-e ../common"}, "common, which requirements.txt names"),
+        ({"requirements.txt": "", "pyproject.toml": PROJECT, "src/shop.py": ""}, "add the line `-e .`"),
         ({"environment.yml": ""}, "ignores environment.yml"),
         ({"setup.cfg": "[options]\n"}, "ignores setup.cfg"),
         ({"pyproject.toml": '[dependency-groups]\nmain = ["six"]'}, "ignores [dependency-groups]"),
@@ -123,3 +138,6 @@ def test_the_lock_file_of_a_workspace_is_reported_for_its_member(generate):
     member = {f"shop/{name}": text for name, text in {**MODULES, "pyproject.toml": PROJECT}.items()}
     result = generate({**member, "uv.lock": '[manifest]\nmembers = ["shop"]'}, "shop")
     assert "ignores the workspace's uv.lock" in result.stderr
+
+    lock = 'package = [{name = "top", source = {virtual = "."}}, {name = "shop", source = {editable = "shop"}}]'
+    assert "ignores the dependencies of shop" in generate({"uv.lock": lock}, "shop", "--build-context=.").stderr

@@ -35,11 +35,11 @@ def test_the_old_installation_is_removed_in_a_safe_order(generate, words):
     assert "keeps running" not in generate(words)
 
 
-def test_the_namespace_and_the_objects_that_both_installations_have_stay(generate, folder):
-    generate("--name=old --lease=shared --lease-namespace=locks")
+def test_the_namespace_and_the_lease_stay(generate, folder):
+    generate("--name=old --leader-election=single")
     with (folder / "config/operator.yaml").open("a") as file:  # where an earlier release had it
         file.write("---\n" + (folder / "config/namespace.yaml").read_text())
-    objects = deleted(generate("--name=new --lease=shared --lease-namespace=locks"))
+    objects = deleted(generate("--name=new --leader-election=single"))
     assert objects and not [name for name in objects if name.startswith(("namespace", "lease", "customresource"))]
 
 
@@ -47,3 +47,10 @@ def test_the_namespace_and_the_objects_that_both_installations_have_stay(generat
 def test_a_chart_names_its_old_release(generate, words):
     assert "keeps running" not in generate("helm --name=old") + generate("helm --name=old")
     assert "release of old keeps running" in generate(f"helm {words}")
+
+
+def test_the_new_installations_objects_are_not_deleted(generate):
+    generate("--name=old")
+    assert "serviceaccount/old" in deleted(generate("rbac --name=new"))
+    objects = deleted(generate("--name=new"))
+    assert "deployment.apps/old" in objects and "serviceaccount/new" not in objects

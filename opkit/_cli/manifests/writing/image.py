@@ -45,7 +45,7 @@ def check_wheel(source: BuildContext, image: Image, target: Path | None, *, forc
         return
     image.dockerfile()
     if target and force:
-        dockerignore.previous_text(source.folder, target)
+        dockerignore.previous_text(source.folder, source.subdirectory, target)
     if image.opkit is not None and not force:
         refuse_to_replace(image.opkit.foreign_files(source.folder))
 
@@ -74,7 +74,7 @@ def write_image(source: BuildContext, image: Image, target: Path, *, force: bool
     ignore_file = target / ignore_rules.NAME
     # A link may lead to .gitignore, where the generated patterns would mean something else.
     if (force or not ignore_file.exists()) and not ignore_file.is_symlink():
-        previous = dockerignore.previous_text(source.folder, target)
+        previous = dockerignore.previous_text(source.folder, source.subdirectory, target)
         files[ignore_rules.NAME] = dockerignore.generated(
             source.folder, previous, image.opkit.wheel if image.opkit else None
         )
@@ -101,6 +101,7 @@ def review_image(source: BuildContext) -> None:
         *python_version.base_image_notes(source.folder),
         *unused_lock_notes(source.folder),
         *dockerignore.exposure_notes(source.folder),
+        *dockerignore.subdirectory_notes(source.folder, source.subdirectory),
         *dockerignore.lookalike_notes(source.folder),
     ]
     # As comments, because a script may mix this stream with the manifests or the Dockerfile.
