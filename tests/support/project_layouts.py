@@ -103,7 +103,11 @@ LAYOUTS = {
     "dependencies-only": Layout(PROJECT, MODULES),
     "dependencies-without-version": Layout(PROJECT.replace('version = "1.0"', ""), MODULES, check=""),
     "dependency-on-path": Layout(
-        PROJECT.replace('RANGE"', 'RANGE", "prices @ file:lib"'), MODULES | LIBRARY, check="import prices"
+        built_by("hatchling.build", "hatchling")
+        + PROJECT.replace('RANGE"', 'RANGE", "prices @ {root:uri}/lib"')
+        + "[tool.hatch.metadata]\nallow-direct-references = true\n",
+        FLAT | LIBRARY,
+        check="import prices",
     ),
     "flat-package": Layout(SETUPTOOLS + PROJECT, FLAT),
     "src-package": Layout(built_by("hatchling.build", "hatchling") + PROJECT, SRC),

@@ -69,7 +69,7 @@ def steps_for(contents: Contents) -> Steps:
     # Poetry has its own git client.
     dependencies = "" if contents.project.layout is Layout.POETRY else contents.project.text
     git = [_run("sh", "-c", _GIT)] if re.search(r"git\+|\bgit = ", f"{url} {dependencies}") else []
-    return dataclasses.replace(steps, build=[*git, *steps.build, *_extend_module_path(contents)])
+    return dataclasses.replace(steps, build=[*git, *steps.build], final=[*steps.final, *_extend_module_path(contents)])
 
 
 def _extend_module_path(contents: Contents) -> Iterator[str]:
