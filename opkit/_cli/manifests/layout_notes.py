@@ -7,7 +7,9 @@ from collections.abc import Iterator
 
 from opkit._cli.manifests import git_version
 from opkit._cli.manifests.install_steps import Contents
+from opkit._cli.manifests.lock_files import without_wheel
 from opkit._cli.manifests.project_layout import Layout, Project
+from opkit._cli.manifests.python_version import PythonRequirements
 from opkit._cli.manifests.requirements import (
     POETRY_LOCK,
     PROJECT,
@@ -61,6 +63,7 @@ def notes(contents: Contents, dockerfile: str) -> Iterator[str]:
     yield from _ignored_declarations(project)
     yield from _ignored_workspace(project)
     yield from _unreadable_packages(project)
+    yield from _missing_wheels(project)
     yield from _lock_conflicts(contents)
     yield from _version_notes(project, dockerfile)
 
@@ -157,6 +160,15 @@ def _unreadable_packages(project: Project) -> Iterator[str]:
                 f"the image build can't read {package.location}, which {project.file} has for {package.name}; move it "
                 "to a path in the project that .dockerignore allows, or use a URL, and lock again"
             )
+
+
+def _missing_wheels(project: Project) -> Iterator[str]:
+    python = PythonRequirements(project.folder).choose()
+    if names := without_wheel(project.locked, python):
+        yield (
+            f"{project.file} has no wheel of {', '.join(names)} for Python {python}, and the base image has no "
+            "compiler; if the build fails there, lock a newer version, or install a compiler in the Dockerfile"
+        )
 
 
 def _lock_conflicts(contents: Contents) -> Iterator[str]:

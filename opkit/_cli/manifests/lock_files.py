@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
-from collections.abc import Iterator
+import re
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
 from opkit._cli.manifests.requirements import POETRY_LOCK, UV_LOCK, read_toml
+
+_LINUX_WHEEL = re.compile(r"-([\w.]+)-(\w+)-(?:any|[\w.]*manylinux[\w.]*)\.whl$")
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -23,6 +26,8 @@ class LockedPackage:
     """The source's path or URL. Poetry has none for PyPI."""
     is_main: bool
     """Whether the project needs it without any extra or development group."""
+    wheel_tags: frozenset[tuple[str, str]]
+    """The Python and ABI tags of its wheels for Linux."""
 
     @property
     def is_local(self) -> bool:
@@ -40,20 +45,52 @@ def locked_packages(file: Path) -> list[LockedPackage]:
     return []
 
 
+def without_wheel(packages: Iterable[LockedPackage], python: str) -> list[str]:
+    """Return the names of the main packages that have wheels, but none for a Python such as 3.13."""
+    # Imported lazily, because `opkit check` does not need it.
+    from packaging.tags import compatible_tags, cpython_tags
+
+    version = (3, int(python.split(".")[1]))
+    tags = (*cpython_tags(version, [f"cp3{version[1]}"], ["any"]), *compatible_tags(version, platforms=["any"]))
+    accepted = {(tag.interpreter, tag.abi) for tag in tags}
+    built = [package for package in packages if package.is_main and package.wheel_tags]
+    # A package may be locked in several versions, each for other Pythons.
+    available = {package.name for package in built if package.wheel_tags & accepted}
+    return sorted({package.name for package in built} - available)
+
+
+def _wheel_tags(files: Iterable[dict[str, Any]]) -> frozenset[tuple[str, str]]:
+    matches = (_LINUX_WHEEL.search(file.get("file") or file.get("url", "")) for file in files)
+    return frozenset((python, match[2]) for match in matches if match for python in match[1].split("."))
+
+
 def _from_poetry(packages: list[dict[str, Any]]) -> Iterator[LockedPackage]:
     for package in packages:
         source = package.get("source", {})
         groups = package.get("groups", [package.get("category", "main")])  # older formats have no groups
         is_main = "main" in groups and not package.get("optional")
-        yield LockedPackage(package["name"], package["version"], source.get("type", ""), source.get("url", ""), is_main)
+        yield LockedPackage(
+            name=package["name"],
+            version=package["version"],
+            kind=source.get("type", ""),
+            location=source.get("url", ""),
+            is_main=is_main,
+            wheel_tags=_wheel_tags(package.get("files", ())),
+        )
 
 
 def _from_uv(packages: list[dict[str, Any]]) -> Iterator[LockedPackage]:
     main = _main_names(packages)
     for package in packages:
-        name = package["name"]
         for kind, location in package["source"].items():
-            yield LockedPackage(name, package.get("version", ""), kind, str(location), name in main)
+            yield LockedPackage(
+                name=package["name"],
+                version=package.get("version", ""),
+                kind=kind,
+                location=str(location),
+                is_main=package["name"] in main,
+                wheel_tags=_wheel_tags(package.get("wheels", ())),
+            )
 
 
 def _main_names(packages: list[dict[str, Any]]) -> set[str]:

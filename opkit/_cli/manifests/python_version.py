@@ -8,7 +8,8 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-from opkit._cli.manifests.requirements import PROJECT, UV_LOCK, from_poetry, read_optional, read_toml
+from opkit._cli.manifests.lock_files import locked_packages, without_wheel
+from opkit._cli.manifests.requirements import PROJECT, UV_LOCK, dependency_file, from_poetry, read_optional, read_toml
 from opkit.errors import OpkitError
 
 DEFAULT = "3.13"
@@ -39,7 +40,11 @@ class PythonRequirements:
     def choose(self) -> str:
         """Return the version for the base image's tag. Raises `OpkitError`."""
         pinned = re.findall(r"^[a-z@ -]*(3\.\d+)", read_optional(self._project / ".python-version"), re.MULTILINE)
-        minors = [minor for minor in (*pinned, *_MINORS) if minor in _MINORS]
+        file = dependency_file(self._project)
+        locked = locked_packages(file) if file else []
+        # The base image has no compiler, and an old locked version has no wheel for a new Python.
+        preferred = sorted(_MINORS, key=lambda minor: len(without_wheel(locked, minor)))
+        minors = [minor for minor in (*pinned, *preferred) if minor in _MINORS]
         # These come last, because their images get no more security updates.
         patches = [f"{minor}.{patch}" for minor in minors for patch in reversed(range(_NEWEST_PATCH))]
         if (tag := next(filter(self.accepts, (*minors, *patches)), None)) is None:

@@ -73,6 +73,40 @@ def test_the_build_uses_a_tool_that_accepts_the_project(generate, lock, settings
     assert f'"{tool}"' in generate({lock: "", "pyproject.toml": settings}).stdout
 
 
+def lock_with_wheels(tool, *versions):
+    """Return a project that locks one version of asyncpg for each string of wheel tags."""
+    lock = ""
+    for number, tags in enumerate(versions):
+        names = [f"asyncpg-{number}-{tag}.whl" for tag in tags.split()]
+        lock += f'[[package]]\nname = "asyncpg"\nversion = "{number}"\n'
+        if tool == "poetry":
+            lock += "files = [" + "".join(f'{{file = "{name}"}},' for name in names) + "]\n"
+        else:
+            lock += 'source = {registry = "https://example.com"}\n'
+            lock += "wheels = [" + "".join(f'{{url = "https://example.com/{name}"}},' for name in names) + "]\n"
+    return {"pyproject.toml": PROJECT, f"{tool}.lock": lock}
+
+
+UP_TO_312 = "cp311-cp311-manylinux_2_17_x86_64 cp312-cp312-manylinux_2_17_x86_64.manylinux2014_x86_64"
+
+
+@pytest.mark.parametrize("tool", ["poetry", "uv"])
+@pytest.mark.parametrize(
+    ("versions", "python"),
+    [
+        ([UP_TO_312], "3.12"),
+        ([f"{UP_TO_312} cp313-cp313-win_amd64 cp313-cp313t-manylinux_2_17_x86_64"], "3.12"),
+        ([f"{UP_TO_312} py2.py3-none-any"], "3.13"),
+        ([UP_TO_312, "cp39-abi3-manylinux_2_28_aarch64"], "3.13"),
+        ([""], "3.13"),
+    ],
+)
+@pytest.mark.full(keep=2)
+def test_the_image_has_a_python_for_the_locked_wheels(generate, tool, versions, python):
+    result = generate(lock_with_wheels(tool, *versions))
+    assert f"ARG PYTHON=python:{python}-slim" in result.stdout and "no wheel" not in result.stderr
+
+
 IN_PROJECT = f'source = {{type = "file", url = "{WHEEL}"}}'
 
 
@@ -95,6 +129,7 @@ IN_PROJECT = f'source = {{type = "file", url = "{WHEEL}"}}'
         ({"pyproject.toml": POETRY_APPLICATION}, "run `poetry lock`"),
         ({"pyproject.toml": built_by("hatchling.build", "versioningit") + DYNAMIC}, "versioningit takes"),
         (poetry_lock("click", "8.1.7"), "`poetry update click`"),
+        ({**lock_with_wheels("poetry", UP_TO_312), ".python-version": "3.13"}, "no wheel of asyncpg for Python 3.13"),
         (poetry_lock("kopf", "1.37.2"), "`poetry add 'kopf"),
         (uv_lock_with_old_click("dependencies"), "`uv lock --upgrade-package click`"),
         (poetry_lock("lib", rest='source = {type = "directory", url = "../lib"}'), "can't read ../lib"),
