@@ -261,6 +261,7 @@ METRICS_TOKEN = Option(
         "",
         "Require a token for the metrics: kubernetes for a cluster token, which needs ClusterRoles, or a path such as\n"
         "/etc/metrics-token/token for the key `token` of your Secret <Deployment's name>-metrics-token.\n"
+        "The Secret is mounted over the path's directory, which can't be one that is in use, such as /etc or /tmp.\n"
         "Both use HTTPS. Without tls, the certificate is self-signed, and Prometheus does not verify it.",
     ),
     when_dropped="serves its metrics without authentication",

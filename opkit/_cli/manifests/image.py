@@ -96,6 +96,7 @@ class Image:
             )
         self.opkit = opkit or (None if project.provides_opkit else OpkitSource())
         """Where the Dockerfile installs opkit from; `None` if the project's dependencies include it."""
+        self.has_other_wheel = project.has_other_wheel
         self._source = source
         self._contents = Contents(project, self.opkit, _extras(plan, installation), source.subdirectory)
 

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import importlib.metadata
 from collections.abc import Iterator
+from pathlib import Path
 
 from opkit._cli.manifests import git_version
 from opkit._cli.manifests.install_steps import Contents
 from opkit._cli.manifests.lock_files import without_wheel
+from opkit._cli.manifests.opkit_source import OpkitSource
 from opkit._cli.manifests.project_layout import Layout, Project
 from opkit._cli.manifests.python_version import PythonRequirements
 from opkit._cli.manifests.requirements import (
@@ -16,6 +18,7 @@ from opkit._cli.manifests.requirements import (
     REQUIREMENTS,
     SETUP,
     UV_LOCK,
+    dependency_file,
     local_paths,
     name_in,
     read_toml,
@@ -30,7 +33,7 @@ _INCLUDE_IT = f"put the line `-r {{file}}` into {REQUIREMENTS}"
 
 # How the versions in each kind of file get into an image. The first pattern that matches a file applies.
 _LOCK_FILES = {
-    POETRY_LOCK: f"remove {{used}}, or run `poetry export -o {REQUIREMENTS}`",
+    POETRY_LOCK: f"remove {{used}}, or run `poetry export -o {REQUIREMENTS}` with poetry-plugin-export",
     "pdm.lock": f"run `pdm export --prod -o {REQUIREMENTS}`",
     "Pipfile.lock": f"run `pipenv requirements > {REQUIREMENTS}`",
     "pylock*.toml": f"export {REQUIREMENTS} with the tool that wrote it",
@@ -60,11 +63,13 @@ def notes(contents: Contents, dockerfile: str) -> Iterator[str]:
     if project.layout is Layout.REQUIREMENTS:
         yield from _requirements_notes(project)
     yield from _ignored_member(contents)
+    yield from _ignored_subprojects(contents)
     yield from _ignored_declarations(project)
     yield from _ignored_workspace(project)
     yield from _unreadable_packages(project)
     yield from _missing_wheels(project)
     yield from _lock_conflicts(contents)
+    yield from _other_wheel_notes(project)
     yield from _version_notes(project, dockerfile)
 
 
@@ -140,6 +145,28 @@ def _ignored_member(contents: Contents) -> Iterator[str]:
             )
 
 
+def _ignored_subprojects(contents: Contents) -> Iterator[str]:
+    """Yield a line for each dependency file between the build context and the handlers that nothing refers to."""
+    project = contents.project
+    if project.layout is Layout.PYPROJECT and project.has_path_dependency:
+        return  # only the build backend knows the paths
+    used = {(project.folder / package.location).resolve() for package in project.locked if package.is_local}
+    if project.layout is Layout.REQUIREMENTS:
+        used.update(local_paths(project.folder / REQUIREMENTS))
+    subdirectory = Path(contents.subdirectory)
+    for path in (subdirectory, *subdirectory.parents)[:-1]:
+        file = dependency_file((project.folder / path).resolve())
+        if file and used.isdisjoint({file, file.parent}):
+            line = f"-r {path.as_posix()}/{REQUIREMENTS}" if file.name == REQUIREMENTS else f"./{path.as_posix()}"
+            fix = f"put the line `{line}` into {REQUIREMENTS}"
+            if project.layout not in (Layout.HANDLERS_ONLY, Layout.REQUIREMENTS):
+                fix = f"add them to {PROJECT}"
+            yield (
+                f"the image ignores the dependencies in {path.as_posix()}/{file.name}, because that is not at the top "
+                f"of the build context; name that directory with --build-context, or {fix}"
+            )
+
+
 def _ignored_workspace(project: Project) -> Iterator[str]:
     if project.layout is not Layout.PYPROJECT:
         return
@@ -201,6 +228,15 @@ def _lock_conflicts(contents: Contents) -> Iterator[str]:
                 f"{project.file} lacks {name}, which the operator needs; add the extra `{extras[0]}` where {PROJECT} "
                 "names opkit, and lock again"
             )
+
+
+def _other_wheel_notes(project: Project) -> Iterator[str]:
+    if project.has_other_wheel:
+        fix = f"name that file in {PROJECT}, and lock again" if project.locked else f"name that file in {project.file}"
+        yield (
+            f"{project.file} has another version of opkit than you are running; to change it, generate with --force, "
+            f"which writes {OpkitSource().wheel}; then {fix}"
+        )
 
 
 def _version_notes(project: Project, dockerfile: str) -> Iterator[str]:

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from opkit._cli.manifests.installation import Installation
 from opkit._cli.manifests.opkit_source import VENDOR
+from opkit._cli.manifests.requirements import dependency_file, read_optional
 from opkit._cli.manifests.roles import RBAC_API, binding
 from opkit._core.api.body import Raw
 
@@ -45,15 +46,23 @@ def notes(installation: Installation, project: Path) -> Iterator[str]:
     if installation.metrics_tls is None:
         yield "Prometheus can't verify the metrics' self-signed certificate; to use your own, add --metrics-tls"
     if installation.metrics_token_file:
-        yield "the pods start once you have created the Secret <Deployment's name>-metrics-token with the key `token`"
+        yield (
+            f"the pods start once you have created the Secret {installation.metrics_token_secret} with the key "
+            "`token`; with Helm, that name starts with the Deployment's"
+        )
     elif installation.listed_namespaces:
         yield "--metrics-token kubernetes needs ClusterRoles; if you can't create them, use --metrics-token FILE"
-    wheels = list((project / VENDOR).glob("opkit_k8s-*.whl"))
-    if installation.has_legacy_image or (wheels and not any(map(_has_option, wheels))):
+    if installation.has_legacy_image or not all(map(_has_option, _installed_wheels(project))):
         yield (
             "an image with the project's previous opkit would not start with --metrics-token; upgrade it, as "
             "`opkit generate dockerfile --force` does, and rebuild the image before you deploy"
         )
+
+
+def _installed_wheels(project: Path) -> list[Path]:
+    """Return the vendored wheels of opkit that the Dockerfile or the dependency file names."""
+    text = "".join(read_optional(file) for file in (project / "Dockerfile", dependency_file(project)) if file)
+    return [wheel for wheel in (project / VENDOR).glob("opkit_k8s-*.whl") if wheel.name in text]
 
 
 def _has_option(wheel: Path) -> bool:

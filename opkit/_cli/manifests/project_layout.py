@@ -11,6 +11,7 @@ from typing import Any
 from opkit._cli.manifests import git_version
 from opkit._cli.manifests.ignore_rules import IgnoreRules
 from opkit._cli.manifests.lock_files import LockedPackage, locked_packages
+from opkit._cli.manifests.opkit_source import VENDOR
 from opkit._cli.manifests.requirements import (
     POETRY_LOCK,
     PROJECT,
@@ -25,7 +26,7 @@ from opkit._cli.manifests.requirements import (
     table_at,
     without_comments,
 )
-from opkit._cli.manifests.wheel import DISTRIBUTION
+from opkit._cli.manifests.wheel import DISTRIBUTION, wheel_name
 
 # A dependency on a path, in the syntax of pip, Hatch or Poetry.
 _PATH_DEPENDENCY = re.compile(r"@\s*(file:|\{root:)|[{,]\s*path\s*=")
@@ -183,6 +184,11 @@ class Project:
         if self.file == POETRY_LOCK:
             return opkit is not None and bool(opkit.location) and self.can_read(opkit)
         return bool((_UV_SOURCE if self.file == UV_LOCK else _LISTED_SOURCE).search(self.text))
+
+    @property
+    def has_other_wheel(self) -> bool:
+        """Return whether the dependency file installs a vendored wheel of another version than the running opkit."""
+        return self.provides_opkit and f"{VENDOR}/opkit_k8s-" in self.text and wheel_name() not in self.text
 
     @property
     def version_variables(self) -> dict[str, str]:

@@ -107,6 +107,7 @@ def test_the_image_has_a_python_for_the_locked_wheels(generate, tool, versions, 
     assert f"ARG PYTHON=python:{python}-slim" in result.stdout and "no wheel" not in result.stderr
 
 
+OLD_WHEEL = "_vendor/opkit_k8s-0.3.0-py3-none-any.whl"
 IN_PROJECT = f'source = {{type = "file", url = "{WHEEL}"}}'
 
 
@@ -167,6 +168,28 @@ def test_a_build_context_above_the_handlers_ships_the_whole_project(generate, op
     assert "build context" not in result.stderr
     assert "- /app/src/handlers.py" in opkit_command("generate", "operator", "src").stdout
     assert "does not contain the handlers" in opkit_command("generate", "--build-context=src").stderr
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "line"),
+    [("requirements.txt", "six", "-r shop/requirements.txt"), ("pyproject.toml", PROJECT, "./shop")],
+)
+def test_a_dependency_file_below_the_build_context_is_reported(generate, name, text, line):
+    files = {f"shop/src/{module}": code for module, code in MODULES.items()} | {f"shop/{name}": text}
+    notes = generate(files, "shop/src", "--build-context=.").stderr
+    assert f"ignores the dependencies in shop/{name}" in notes and f"`{line}`" in notes
+    assert "#" not in generate({"requirements.txt": line}, "shop/src", "--build-context=.").stderr
+
+
+@pytest.mark.parametrize(
+    "files",
+    [{"requirements.txt": f"./{OLD_WHEEL}"}, poetry_lock("opkit-k8s", rest=IN_PROJECT.replace(WHEEL, OLD_WHEEL))],
+)
+def test_force_writes_the_wheel_that_can_replace_a_locked_one(generate, folder, files):
+    assert f"--force, which writes {WHEEL}" in generate({**files, OLD_WHEEL: "old"}).stderr
+    assert not (folder / WHEEL).exists()
+    assert WHEEL not in generate({}, "--force").stdout
+    assert (folder / WHEEL).exists() and (folder / OLD_WHEEL).read_text() == "old"
 
 
 def test_the_lock_file_of_a_workspace_is_reported_for_its_member(generate):

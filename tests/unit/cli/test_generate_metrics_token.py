@@ -5,6 +5,8 @@ import zipfile
 import pytest
 import yaml
 
+from opkit._cli.manifests.wheel import build_wheel
+
 REVIEWED = "--metrics-token=kubernetes"
 
 
@@ -89,4 +91,5 @@ def test_a_wheel_without_the_option_is_reported(generate, folder):
     assert "would not start" not in generate(REVIEWED).stderr
     with zipfile.ZipFile(next(folder.glob("_vendor/*.whl")), "w") as wheel:
         wheel.writestr("opkit/_cli/endpoints.py", "")
+    (folder / "_vendor/opkit_k8s-99-py3-none-any.whl").write_bytes(build_wheel())  # the Dockerfile does not name it
     assert "would not start" in generate(REVIEWED).stderr

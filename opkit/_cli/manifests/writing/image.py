@@ -11,6 +11,7 @@ from opkit._cli.manifests import dockerignore, folder, ignore_rules, python_vers
 from opkit._cli.manifests.image import BuildContext, Image
 from opkit._cli.manifests.image_notes import file_with_legacy_opkit, unused_lock_notes
 from opkit._cli.manifests.installation import Installation
+from opkit._cli.manifests.opkit_source import OpkitSource
 from opkit._cli.output import write, write_lines
 from opkit._core.safe_text import escape_line
 from opkit._registry.plan.printing import short_path
@@ -109,16 +110,18 @@ def review_image(source: BuildContext) -> None:
 
 
 def _vendor(source: BuildContext, image: Image, *, force: bool, err: bool) -> None:
-    if image.opkit is None:
+    # The user needs the new wheel before a lock file can name it.
+    opkit = image.opkit or (OpkitSource() if force and image.has_other_wheel else None)
+    if opkit is None:
         return
     try:
-        written = image.opkit.vendor(source.folder, replace=force)
+        written = opkit.vendor(source.folder, replace=force)
     except OSError as error:
         raise Failure(
-            f"cannot write {source.folder / str(image.opkit.wheel)}: {error.strerror}; "
+            f"cannot write {source.folder / str(opkit.wheel)}: {error.strerror}; "
             "make the directory writable, or pass a URL with --opkit-source"
         ) from error
     if written is not None:
         write(f"wrote {written}", err=err)
-    if image.opkit.wheel and ignore_rules.IgnoreRules.of(source.folder).excludes(image.opkit.wheel):
-        write(f".dockerignore excludes opkit's wheel from the image build; add the line !{image.opkit.wheel}", err=True)
+    if opkit.wheel and ignore_rules.IgnoreRules.of(source.folder).excludes(opkit.wheel):
+        write(f".dockerignore excludes opkit's wheel from the image build; add the line !{opkit.wheel}", err=True)
