@@ -1,4 +1,4 @@
-"""Compare the user roles, the metrics reader and the NetworkPolicy with those generated in a directory before."""
+"""Compare the manifests that grant or restrict access with those that were generated in a directory before."""
 
 from __future__ import annotations
 
@@ -11,9 +11,10 @@ from opkit._cli.deployment_options import table
 from opkit._cli.deployment_options.record import Option
 from opkit._cli.manifests import folder, network_policy, option_changes
 from opkit._cli.manifests.installation import Installation
-from opkit._cli.manifests.manifests import KUSTOMIZATION, MARK, MONITORING, NETWORK_POLICY, RBAC, USER_ROLES
+from opkit._cli.manifests.manifests import KUSTOMIZATION, MARK, MONITORING, NAMESPACE, NETWORK_POLICY, RBAC, USER_ROLES
 from opkit._cli.manifests.user_roles import AGGREGATE_TO
 from opkit._cli.manifests.webhook_changes import MALFORMED
+from opkit._cli.manifests.workload import POD_SECURITY_LABEL
 from opkit._core.api.body import Raw
 from opkit._files import reader
 
@@ -39,6 +40,19 @@ def notes(target: Path, files: Mapping[str, str], stale: list[Path], installatio
         if name in files and ":metrics-reader" in text and not installation.reviews_metrics_tokens:
             with contextlib.suppress(*MALFORMED):
                 yield from _removed_objects(name, _objects(text, name), files)
+    yield from _removed_pod_security(folder.read(target / NAMESPACE) or "", files.get(NAMESPACE, ""))
+
+
+def _removed_pod_security(old_text: str, new_text: str) -> Iterator[str]:
+    with contextlib.suppress(*MALFORMED):
+        old = _objects(old_text, NAMESPACE)[0]["metadata"]
+        new = _objects(new_text, NAMESPACE)[0]["metadata"]
+        if old["name"] == new["name"] and POD_SECURITY_LABEL not in new.get("labels", {}):
+            yield (
+                f"{NAMESPACE} no longer has a Pod Security level, because other pods may share the namespace; to keep "
+                f"it, apply the file, and run: kubectl label namespace {new['name']} "
+                f"{POD_SECURITY_LABEL}={old['labels'][POD_SECURITY_LABEL]}"
+            )
 
 
 def _removed_objects(name: str, previous: list[Raw], files: Mapping[str, str]) -> Iterator[str]:

@@ -54,6 +54,8 @@ class Installation:
     """The path in the container at which the metrics certificate is mounted."""
     metrics_token: str | None = None
     """`kubernetes`, or the path in the container of the token for the metrics."""
+    is_named: bool = False
+    """Whether the user chose the operator's name."""
     is_namespace_named: bool = False
     """Whether the user chose the operator's namespace, in which case other workloads may share it."""
     webhook_certs: Certificates | None = None

@@ -90,13 +90,16 @@ def _delete_commands(objects: Iterable[_Reference]) -> Iterator[str]:
 
 
 def chart_notes(target: Path, installation: Installation, *, keeps_name: bool) -> Iterator[str]:
-    """Yield a line if the chart in `target` gets another name, or may be meant for another namespace."""
+    """Yield the notes if the chart in `target` is given another name, or may be meant for another namespace."""
     if not is_generated(target):
         return
     with contextlib.suppress(*MALFORMED):
         old_name = reader.read_documents(target / "Chart.yaml")[0]["name"]
+        is_renamed = old_name != installation.name and (installation.is_named or not keeps_name)
+        if is_renamed and keeps_name:
+            yield f"the chart keeps the name {old_name}, because you have edited Chart.yaml; change the name there"
         # A chart does not record the namespace of its release.
-        if installation.is_namespace_named or (old_name != installation.name and not keeps_name):
+        if is_renamed or installation.is_namespace_named:
             yield (
                 f"an installed release of {old_name} keeps running beside one with another name or namespace; to move "
                 "it, run `helm uninstall RELEASE -n NAMESPACE --wait`, which keeps the generated CRDs and your "

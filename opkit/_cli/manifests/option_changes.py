@@ -67,7 +67,8 @@ def _is_on(installation: Installation, option: Option) -> bool:
 
 def changed_election(before: Installation, after: Installation) -> Iterator[str]:
     """Yield the steps that keep a rolling update from running the old and the new leader together."""
-    if after.is_elected and _election(before) != _election(after):
+    is_same_deployment = (before.name, before.namespace) == (after.name, after.namespace)  # a move has its own note
+    if is_same_deployment and after.is_elected and _election(before) != _election(after):
         yield (
             "leader election has changed, so an old Pod would keep working beside the new leader; if the operator is "
             f"installed, run this first: kubectl scale deployment/{before.name} --replicas 0 -n {before.namespace} && "

@@ -20,6 +20,8 @@ from opkit._registry.plan.webhook_namespaces import NAMESPACE_LABEL
 
 HEALTH_PORT, METRICS_PORT, WEBHOOK_PORT = 8081, 8080, 9443
 
+POD_SECURITY_LABEL = "pod-security.kubernetes.io/enforce"
+
 _WEBHOOK_TLS = "/etc/webhook-tls"
 
 # Not declared as a container port: the web UI listens on loopback, for `kubectl port-forward`.
@@ -44,7 +46,7 @@ def namespace(installation: Installation) -> Raw | None:
     is_watched = any(matches(name, pattern) for pattern in installation.served)
     if installation.has_default_namespace and not installation.is_namespace_named and not is_watched:
         labels = installation.metadata(None)["labels"]
-        metadata["labels"] = {**labels, "pod-security.kubernetes.io/enforce": "restricted"}
+        metadata["labels"] = {**labels, POD_SECURITY_LABEL: "restricted"}
     if installation.webhook_certs is not None:
         # The webhooks exclude this namespace by a label that Kubernetes 1.20 does not set itself.
         metadata["labels"] = {**metadata.get("labels", {}), NAMESPACE_LABEL: name}

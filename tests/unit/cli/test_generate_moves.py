@@ -49,6 +49,24 @@ def test_a_chart_names_its_old_release(generate, words):
     assert "release of old keeps running" in generate(f"helm {words}")
 
 
+def test_an_edited_chart_keeps_its_name_and_says_so(generate, folder):
+    generate("helm --name=old")
+    with (folder / "config/Chart.yaml").open("a") as file:
+        file.write("home: https://example.com\n")
+    assert "keeps" not in generate("helm") + generate("helm --name=old")
+    notes = generate("helm --name=new")
+    assert "keeps the name old" in notes and "release of old keeps running" in notes
+
+
+def test_a_rename_in_the_same_namespace_reports_its_pod_security_level(generate):
+    generate("--name=old --leader-election=single")
+    rename = "--name=new --operator-namespace=old-system --leader-election=single"
+    notes = generate(rename)
+    assert "kubectl label namespace old-system pod-security.kubernetes.io/enforce=restricted" in notes
+    assert "kubectl scale" not in notes
+    assert "Pod Security" not in generate(rename)
+
+
 def test_the_new_installations_objects_are_not_deleted(generate):
     generate("--name=old")
     assert "serviceaccount/old" in deleted(generate("rbac --name=new"))

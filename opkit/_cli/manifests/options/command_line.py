@@ -148,6 +148,7 @@ def _installation(plan: Plan, handlers: tuple[str, ...], given: dict[Option, Any
         namespace=values[table.OPERATOR_NAMESPACE],
         image=values[table.IMAGE],
         handlers=handlers,
+        is_named=bool(given[table.NAME]),
         is_namespace_named=bool(given[table.OPERATOR_NAMESPACE]),
         has_only_webhooks=has_only_webhooks,
         is_election_named=mode is not None,
