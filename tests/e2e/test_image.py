@@ -16,7 +16,17 @@ from opkit._cli.manifests.wheel import build_wheel, wheel_name
 from tests.e2e.requirements import missing
 from tests.support import ROOT
 from tests.support.dockerfile import build
-from tests.support.project_layouts import LAYOUTS, LIBRARY, MODULES, POETRY_APPLICATION, POETRY_NEEDS, PROJECT, Layout
+from tests.support.project_layouts import (
+    FLAT,
+    LAYOUTS,
+    LIBRARY,
+    MODULES,
+    POETRY_APPLICATION,
+    POETRY_CORE,
+    POETRY_NEEDS,
+    PROJECT,
+    Layout,
+)
 from tests.support.sizes import exhaustive
 
 MINIMAL = ROOT / "samples/minimal"
@@ -132,10 +142,19 @@ def test_image_of_each_layout_loads_its_handlers_and_has_the_locked_version(tmp_
     ("tool", "pyproject"), [("uv", PROJECT), ("poetry", POETRY_APPLICATION + PROJECT)], ids=["uv", "poetry"]
 )
 @pytest.mark.exhaustive
-def test_opkit_does_not_replace_a_locked_version(tmp_path, tool, pyproject):
-    layout = Layout(pyproject.replace("tenacityRANGE", "click==8.1.7"), MODULES, tool)
-    assert "has click 8.1.7, but opkit needs" in layout.create(tmp_path / "project")
-    with pytest.raises(subprocess.CalledProcessError, match="opkit_k8s"):
+def test_opkit_replaces_only_the_locked_version_that_it_cannot_use(tmp_path, tool, pyproject):
+    project = tmp_path / "project"
+    layout = Layout(pyproject.replace('RANGE"', 'RANGE", "click<8.2"'), MODULES, tool, "")
+    assert "the image replaces the click of" in layout.create(project)
+    stage = build(project, tmp_path / "image")
+    stage.run([*stage.entrypoint, "check", *stage.command[1:]])
+    stage.run(["/venv/bin/python", "-c", f"{layout.script}assert not version('click').startswith('8.1.')"])
+
+
+@pytest.mark.exhaustive
+def test_a_package_that_needs_the_replaced_version_fails_the_build(tmp_path):
+    Layout(POETRY_CORE + PROJECT.replace("tenacityRANGE", "click<8.2"), FLAT, "poetry").create(tmp_path / "project")
+    with pytest.raises(subprocess.CalledProcessError, match="check"):
         build(tmp_path / "project", tmp_path / "image")
 
 

@@ -8,6 +8,7 @@ import posixpath
 import re
 from collections.abc import Callable, Iterator, Sequence
 
+from opkit._cli.manifests.lock_files import conflicts
 from opkit._cli.manifests.opkit_source import OpkitSource
 from opkit._cli.manifests.project_layout import Layout, Project
 from opkit._cli.manifests.requirements import (
@@ -137,6 +138,7 @@ def _uv(contents: Contents) -> Steps:
     project = contents.project
     skipped = ("--no-install-package", DISTRIBUTION) if project.locked_opkit and contents.opkit else ()
     sync = ("uv", "sync", "--frozen", "--no-dev", *(() if _is_editable(project) else ("--no-editable",)))
+    local = [*_copy_project(project), *_build(project, *sync, "--inexact", *skipped), *_check_uv_lock(project)]
     build = [
         _run("pip", "install", "--no-cache-dir", project.uv_requirement),
         "ENV UV_PROJECT_ENVIRONMENT=/venv UV_NO_CACHE=1",
@@ -145,10 +147,7 @@ def _uv(contents: Contents) -> Steps:
         f"COPY {PROJECT} {UV_LOCK} {HOME}/",
         _run(*sync, *skipped, "--no-install-local"),
         # These come second, because that `uv sync` removes packages that are not in the lock file.
-        *_add_to_locked(contents, *_UV_PIP),
-        *_copy_project(project),
-        *_build(project, *sync, "--inexact", *skipped),
-        *_check_uv_lock(project),
+        *_add_to_locked(contents, _UV_PIP, local),
         *(_check("uv", "pip", "check", "--python", "/venv") if contents.opkit else ()),
     ]
     return Steps(build, [_copy_built_project(project)])
@@ -174,14 +173,14 @@ def _poetry(contents: Contents) -> Steps:
         "ENV VIRTUAL_ENV=/venv",
         *_copy_for_poetry(project),
         _run(*_POETRY, "--no-root", "--no-directory"),
-        *_add_to_locked(contents, *_PIP),
-        *_copy_project(project),
-        *_install_poetry_directories(project),
+        *_add_to_locked(contents, _PIP, [*_copy_project(project), *_install_poetry_directories(project)]),
     ]
     if project.installs_itself and project.table("build-system"):
         build += _install_project(project)
     elif project.installs_itself:  # pip would build it with setuptools
         build.append(_run("poetry", "install", "--no-plugins", "--only-root"))
+    if _replaced_packages(contents):
+        build += _check(*_PIP_CHECK)
     return Steps(build, [_copy_built_project(project)])
 
 
@@ -204,13 +203,25 @@ def _install_poetry_directories(project: Project) -> Iterator[str]:
         yield _run(*_POETRY, "--no-root")
 
 
-def _add_to_locked(contents: Contents, *installer: str) -> Iterator[str]:
-    """Yield the instructions that add opkit and the runtime's packages to those of a lock file."""
+def _add_to_locked(contents: Contents, installer: Sequence[str], local: Sequence[str]) -> Iterator[str]:
+    """Yield the instructions that add opkit and the runtime's packages, and those that install the `local` ones."""
+    if names := _replaced_packages(contents):
+        yield from local  # first, because they restore the locked versions
+        yield f"# opkit replaces the locked {', '.join(names)}. Update the lock file, and generate this file again."
+        yield _run(*installer, *_RUNTIME)
+        yield from _install_opkit(contents, *installer)
+        return
     yield "# What follows must not replace a locked version. If it fails, update that package in the lock file."
     yield _run("sh", "-c", f"pip --python /venv list --format=freeze --exclude {DISTRIBUTION} > {_LOCKED}")
     yield _run(*installer, "-c", _LOCKED, *_RUNTIME)
     yield from _copy_wheel(contents)
     yield from _install_opkit(contents, *installer, "-c", _LOCKED)
+    yield from local
+
+
+def _replaced_packages(contents: Contents) -> list[str]:
+    """Return the locked packages that opkit can't use. Earlier releases built such projects, so that must not fail."""
+    return sorted(conflicts(contents.project.locked, contents.extras)) if contents.opkit else []
 
 
 def _prepare_pip(contents: Contents) -> Iterator[str]:

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import importlib.metadata
 from collections.abc import Iterator
 from pathlib import Path
 
 from opkit._cli.manifests import git_version
 from opkit._cli.manifests.install_steps import Contents
-from opkit._cli.manifests.lock_files import without_wheel
+from opkit._cli.manifests.lock_files import conflicts, opkit_requirements, without_wheel
 from opkit._cli.manifests.opkit_source import OpkitSource
 from opkit._cli.manifests.project_layout import Layout, Project
 from opkit._cli.manifests.python_version import PythonRequirements
@@ -68,7 +67,7 @@ def notes(contents: Contents, dockerfile: str) -> Iterator[str]:
     yield from _ignored_workspace(project)
     yield from _unreadable_packages(project)
     yield from _missing_wheels(project)
-    yield from _lock_conflicts(contents)
+    yield from _lock_conflicts(contents) if contents.opkit else _missing_extras(contents)
     yield from _other_wheel_notes(project)
     yield from _version_notes(project, dockerfile)
 
@@ -199,10 +198,7 @@ def _missing_wheels(project: Project) -> Iterator[str]:
 
 
 def _lock_conflicts(contents: Contents) -> Iterator[str]:
-    """Yield a line for each requirement of opkit that the lock file contradicts, or should have and lacks."""
-    # Imported lazily, because `opkit check` does not need it.
-    from packaging.requirements import Requirement
-
+    """Yield a line for each locked version that the image loses, because opkit is installed apart from the lock."""
     project = contents.project
     if project.locked_opkit and not project.locked_opkit.is_main:
         yield (
@@ -210,20 +206,22 @@ def _lock_conflicts(contents: Contents) -> Iterator[str]:
             "and its dependencies; move it to the main dependencies"
         )
     update = "uv lock --upgrade-package" if project.file == UV_LOCK else "poetry update"
-    for needed in map(Requirement, importlib.metadata.requires(DISTRIBUTION) or ()):
+    for name, needed in conflicts(project.locked, contents.extras).items():
+        yield (
+            f"the image replaces the {name} of {project.file}, and may upgrade its dependencies, because opkit needs "
+            f"{name}{needed.specifier}; run `{update} {name}`, and generate the Dockerfile again"
+        )
+
+
+def _missing_extras(contents: Contents) -> Iterator[str]:
+    """Yield a line for each package of a needed extra that a lock file with opkit lacks."""
+    project = contents.project
+    locked = {package.name for package in project.locked if package.is_main}
+    for needed, extras in opkit_requirements(contents.extras):
         name = name_in(needed.name)
-        extras = [extra for extra in contents.extras if needed.marker and needed.marker.evaluate({"extra": extra})]
-        if name == "kopf" or (needed.marker and not extras):  # kopf has its own note
-            continue
-        versions = [package.version for package in project.locked if package.name == name and package.is_main]
-        if contents.opkit and versions and all(versions) and not any(needed.specifier.filter(versions)):
-            yield (
-                f"{project.file} has {name} {versions[0]}, but opkit needs {name}{needed.specifier}; run "
-                f"`{update} {name}` before you build the image"
-            )
         # The locked release's `metrics` extra may not have cryptography, which only --metrics-token needs.
         is_needed = extras and (name, extras) != ("cryptography", ["metrics"])
-        if project.locked and not contents.opkit and is_needed and not versions:
+        if project.locked and is_needed and name not in locked:
             yield (
                 f"{project.file} lacks {name}, which the operator needs; add the extra `{extras[0]}` where {PROJECT} "
                 "names opkit, and lock again"

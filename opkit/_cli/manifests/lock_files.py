@@ -4,12 +4,17 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import importlib.metadata
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from opkit._cli.manifests.requirements import POETRY_LOCK, UV_LOCK, read_toml
+from opkit._cli.manifests.requirements import POETRY_LOCK, UV_LOCK, name_in, read_toml
+from opkit._cli.manifests.wheel import DISTRIBUTION
+
+if TYPE_CHECKING:
+    from packaging.requirements import Requirement
 
 _LINUX_WHEEL = re.compile(r"-([\w.]+)-(\w+)-(?:any|[\w.]*manylinux[\w.]*)\.whl$")
 
@@ -43,6 +48,28 @@ def locked_packages(file: Path) -> list[LockedPackage]:
         if file.name == POETRY_LOCK:
             return list(_from_poetry(read_toml(file)["package"]))
     return []
+
+
+def opkit_requirements(extras: Collection[str]) -> Iterator[tuple[Requirement, list[str]]]:
+    """Yield what opkit requires with these extras, each with the extras that ask for it."""
+    # Imported lazily, because `opkit check` does not need it.
+    from packaging.requirements import Requirement
+
+    for needed in map(Requirement, importlib.metadata.requires(DISTRIBUTION) or ()):
+        asking = [extra for extra in extras if needed.marker and needed.marker.evaluate({"extra": extra})]
+        if asking or not needed.marker:
+            yield needed, asking
+
+
+def conflicts(packages: Sequence[LockedPackage], extras: Collection[str]) -> dict[str, Requirement]:
+    """Return opkit's requirement for each main package of which it accepts no locked version."""
+    found = {}
+    for needed, _ in opkit_requirements(extras):
+        name = name_in(needed.name)
+        versions = [package.version for package in packages if package.name == name and package.is_main]
+        if versions and all(versions) and not any(needed.specifier.filter(versions)):
+            found[name] = needed
+    return found
 
 
 def without_wheel(packages: Iterable[LockedPackage], python: str) -> list[str]:
