@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
-import datetime
 import functools
 import importlib.util
 import logging
@@ -264,9 +263,10 @@ def _metrics_certificates(source: str) -> Path | SSLContext:
 
     if int(cryptography.__version__.partition(".")[0]) < 42:
         raise ValueError("--metrics-tls auto needs cryptography 42 or newer: upgrade it, or name a directory")
+    from opkit._core.timing.clock import time_of_day
     from opkit._endpoints.webhooks import pki
 
-    now = datetime.datetime.now(datetime.UTC)
+    now = time_of_day()
     return pki.tls_context(pki.new_leaf(pki.new_ca(now), ["localhost"], now))
 
 
