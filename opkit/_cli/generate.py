@@ -90,7 +90,7 @@ def generate(
     there instead. With --check, the exit status is 1 if these files are out of date. The options' defaults come from
     [tool.opkit] in pyproject.toml. If a CRD is too large for a plain `kubectl apply`, the command to use is printed.
 
-    Example: opkit generate handlers.py | kubectl apply -f -
+    Example: opkit generate handlers.py --image registry.example.com/shop-operator:0.1.0 --out config
     """
     if is_from_project("out") and (part is Part.DOCKERFILE or form == "json"):
         out = None  # the project's directory is for YAML manifests
