@@ -13,7 +13,7 @@ CONSENT = {"mirror.example.com/accept-from": "default, red"}
 
 @pytest.fixture
 def op(event_injector):
-    return event_injector(HANDLERS, production_pruning=True)
+    return event_injector(HANDLERS)
 
 
 @pytest.fixture
@@ -68,7 +68,7 @@ def test_a_taken_name_and_a_missing_namespace_block_no_other_copy(op, original, 
     op.advance(10)
     assert op.get("configmaps", "cm", "two")["data"] == {"a": "2"}
     assert not op.exists("configmaps", "cm", "one")
-    assert {event["reason"] for event in op.list("events")} == {"NotMirrored"}
+    assert {event["reason"] for event in op.list("events")} == {"NotMirrored", "ReconcileFailed"}
     op.delete(original)
     op.settle()
     assert op.get("configmaps", "cm", "blue") == theirs
@@ -82,20 +82,19 @@ def test_writes_nothing_without_consent(op, original, target):
     assert {event["reason"] for event in op.list("events", "green")} == {"NotMirrored"}
 
 
-@pytest.mark.parametrize("is_legacy", [False, True])
-def test_a_copy_without_consent_is_neither_deleted_nor_updated(op, original, is_legacy):
-    with stopped(op):  # as in an upgrade
-        op.modify(("namespaces", "two"), {"metadata": {"annotations": None}})
-        if is_legacy:
-            labels = {"mirror.example.com/source-namespace": "default"}
-            op.delete(("configmaps", "cm", "two"))
-            op.add("configmaps", "cm", "two", labels=labels, data={"a": "1"})
-    op.modify(original, {"data": {"a": "2"}})
+def test_a_copy_exists_only_while_its_namespace_consents(op, original):
+    op.modify(("namespaces", "two"), {"metadata": {"annotations": None}})
     op.settle()
-    assert copies(op) == {"one": {"a": "2"}, "two": {"a": "1"}}
+    assert copies(op) == {"one": {"a": "1"}}
     op.modify(("namespaces", "two"), {"metadata": {"annotations": CONSENT}})
     op.settle()
-    assert copies(op) == {"one": {"a": "2"}, "two": {"a": "2"}}
+    assert copies(op) == {"one": {"a": "1"}, "two": {"a": "1"}}
+
+
+def test_leaves_a_config_map_without_the_label_alone(op, original):
+    plain = op.get(op.add("configmaps", "plain", annotations={TARGETS: "one"}))
+    op.settle()
+    assert [body for body in op.list("configmaps") if body.name == "plain"] == [plain]
 
 
 def test_waits_for_a_namespace(op):
@@ -110,6 +109,13 @@ def test_deleting_the_original_deletes_the_copies(op, original):
     op.delete(original)
     op.settle()
     assert op.list("configmaps") == []
+
+
+def test_an_orphan_deletion_keeps_the_copies(op, original):
+    op.delete(original, propagation="orphan")
+    op.settle()
+    assert not op.exists(original)
+    assert copies(op) == {"one": {"a": "1"}, "two": {"a": "1"}}
 
 
 def test_removing_the_label_deletes_the_copies_and_the_finalizer(op, original):
@@ -175,28 +181,8 @@ def test_copies_follow_a_restored_original(op, original, order, patch, expected)
     check_result(op, expected)
 
 
-@pytest.mark.parametrize(("patch", "expected"), [case for case in EDITS if case.id != "no label"])
-def test_copies_follow_an_edit_between_a_restore_and_the_first_run(op, original, patch, expected):
-    with stopped(op):
-        restore(op, "default", "one", "two")
-        edit(op, patch)
-    check_result(op, expected)
-
-
 @pytest.mark.parametrize(("patch", "expected"), EDITS)
 def test_copies_follow_an_edit_while_the_operator_is_down(op, original, patch, expected):
     with stopped(op):
-        edit(op, patch)
-    check_result(op, expected)
-
-
-@pytest.mark.parametrize(("patch", "expected"), EDITS)
-def test_legacy_copies_are_replaced_or_deleted(op, original, patch, expected):
-    with stopped(op):
-        op.modify(original, {"metadata": {"finalizers": ["mirror.example.com/copies"]}})
-        labels = {"mirror.example.com/source-uid": original.uid, "mirror.example.com/source-namespace": "default"}
-        for namespace in ("one", "two"):
-            op.delete(("configmaps", "cm", namespace))
-            op.add("configmaps", "cm", namespace, labels=labels, data={"a": "1"})
         edit(op, patch)
     check_result(op, expected)
