@@ -4,7 +4,6 @@ Manage a Deployment, a Service, a ConfigMap and an external DNS record for each 
 Start reading at `reconcile`. It may be called again at any time, so it is idempotent.
 """
 
-import logging
 from typing import Any
 
 import children
@@ -16,8 +15,12 @@ from opkit import Body
 opkit.use_defaults("0.4")
 
 WEBAPPS = "webapps.v1.example.com"
-REQUEUE_DELAY = 5
 HOST_RETRY_DELAY = 30
+
+
+@opkit.startup()
+def configure(settings: opkit.Settings) -> None:
+    settings.name = "webapp.example.com"  # never change it after you deploy
 
 
 @opkit.filter.generic
@@ -42,7 +45,6 @@ def reconcile(
     conditions: opkit.Conditions,
     cluster: opkit.BlockingCluster,
     event: opkit.Event,
-    logger: logging.LoggerAdapter[logging.Logger],
 ) -> opkit.Result:
     # Creates or updates each child, and reverts manual edits. The children are deleted with the WebApp.
     *_, deployment = cluster.sync([children.config_map(webapp), children.service(webapp), children.deployment(webapp)])
@@ -52,23 +54,23 @@ def reconcile(
     drop_hosts(webapp, keep=host)
     has_record = bool(host) and create_dns(host, children.address(webapp))
 
-    ready, wanted = deployment.status.get("readyReplicas", 0), children.replicas(webapp)
+    ready = deployment.status.get("readyReplicas", 0)
+    wanted = children.replicas(webapp)
     patch.status.update(host=host if has_record else None, replicas=wanted, readyReplicas=ready)
     if host and not has_record:
         conditions.set("Ready", False, "HostTaken", f"{host} is already in use; choose another spec.host")
         return opkit.success(requeue_after=HOST_RETRY_DELAY)  # nothing triggers a run when the host becomes free
-    was_ready, message = conditions.is_true("Ready"), f"{ready} of {wanted} replicas are ready"
+    message = f"{ready} of {wanted} replicas are ready"
     if not opkit.is_ready(deployment):
         conditions.set("Ready", False, "ReplicasMissing" if ready < wanted else "RollingOut", message)
-        logger.info("%s of %s replicas are ready.", ready, wanted)
-        return opkit.success(requeue_after=REQUEUE_DELAY if ready < wanted else None)
-    conditions.set("Ready", True, "AllReplicasReady", message)
-    if not was_ready:
+        return opkit.success()  # a change of the Deployment's status triggers the next run
+    if not conditions.is_true("Ready"):
         event("Ready", f"All {wanted} replicas are ready.")
+    conditions.set("Ready", True, "AllReplicasReady", message)
     return opkit.success()
 
 
-@opkit.finalizer(WEBAPPS)
+@opkit.finalizer(WEBAPPS, name="example.com/drop-dns-records")
 def drop_dns_records(webapp: Body) -> None:
     """Delete the DNS records. The WebApp stays until this succeeds, because nothing else would delete them."""
     drop_hosts(webapp)
@@ -81,9 +83,3 @@ def drop_hosts(webapp: Body, keep: str = "") -> None:
     hosts = {canonical(webapp.status.get("host", "")), *find_hosts(address)}
     for host in sorted(hosts - {"", keep}):
         drop_dns(host, address)
-
-
-@opkit.delete(WEBAPPS)
-def say_goodbye(name: str, reason: opkit.DeleteReason, logger: logging.LoggerAdapter[logging.Logger]) -> None:
-    """Log the deletion. This is skipped if the operator is down, so don't use it for cleanup."""
-    logger.info("%s was deleted (%s).", name, reason)

@@ -5,8 +5,6 @@ from pathlib import Path
 
 import pytest
 
-import opkit
-
 HANDLERS = Path(__file__).with_name("handlers.py")
 MINUTE = 60
 
@@ -51,16 +49,14 @@ def test_reports_its_status(op, shop):
     assert status["observedGeneration"] == op.get(shop).metadata["generation"] == 1
 
 
-def test_requeues_while_replicas_are_missing(op, dns):
-    op.add("webapps", "shop", spec={"replicas": 2})
-    op.drain()
-    (waiting,) = op.scheduled()
-    assert (waiting.due_in, waiting.trigger) == (5, {opkit.Trigger.REQUEUE})
-    op.advance(15)
-    assert len(op.calls("reconcile")) == 4
+def test_waits_for_its_replicas_without_polling(op, dns):
+    web = op.add("webapps", "shop", spec={"replicas": 2})
+    op.advance(MINUTE)
+    assert len(op.calls("reconcile")) == 1
+    assert op.get(web).status["readyReplicas"] == 0
     op.make_ready(("deployments", "shop"))
-    op.settle()  # the requeues have stopped
-    assert op.get("webapps", "shop").status["readyReplicas"] == 2
+    op.drain()
+    assert op.get(web).status["readyReplicas"] == 2
 
 
 def test_follows_its_spec(op, shop):
@@ -136,7 +132,6 @@ def test_deletion_waits_until_the_dns_record_is_dropped(op, shop, dns):
     drop_dns.side_effect = None
     op.settle()
     assert not op.exists(shop)
-    assert op.calls()[-1].handler == "say_goodbye"
 
 
 def test_a_paused_webapp_can_be_deleted(op, shop, dns):

@@ -1,5 +1,5 @@
 """
-Simulate a DNS provider that rejects some names and hangs on another.
+Simulate a DNS provider that rejects some names, hangs on one, and has given another away.
 
 `opkit run` loads this module after the sample's handlers, and it replaces their DNS client.
 """
@@ -14,6 +14,7 @@ TAKEN = "the DNS provider refuses billing.example.com: the name belongs to anoth
 FULL = "the DNS provider takes no more names: the limit of 50 is reached"
 REFUSALS = {"billing.example.com": TAKEN, "forum.example.com": FULL, "wiki.example.com": FULL}
 SILENT = "search.example.com"
+IN_USE = "calendar.staging.example.com"
 
 
 def create_dns(host: str, target: str) -> bool:
@@ -22,9 +23,9 @@ def create_dns(host: str, target: str) -> bool:
         time.sleep(60 * MINUTE)
     if host in REFUSALS:
         raise OSError(REFUSALS[host])
-    return nameserver.create_dns(host, target)
+    return host != IN_USE and nameserver.create_dns(host, target)
 
 
 handlers.create_dns = create_dns
-# The sample's five seconds are too short to observe a scheduled object.
-handlers.REQUEUE_DELAY = 15 * MINUTE
+# The sample's 30 seconds are too short to observe a scheduled object.
+handlers.HOST_RETRY_DELAY = 15 * MINUTE

@@ -33,7 +33,7 @@ FULL = ("production/forum", "production/wiki")
 SILENT = "production/search"
 """An object whose reconcile hangs."""
 WAITING = "staging/calendar"
-"""An object without ready replicas, requeued after 15 minutes."""
+"""An object whose host is in use, requeued after 15 minutes."""
 BROKEN = "configmaps"
 """The resource whose watch is forbidden."""
 FORBIDDEN = (
