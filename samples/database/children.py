@@ -7,9 +7,12 @@ from typing import Any
 from kubernetes import client as k8s
 from models import Database
 
+import opkit
+
 PORT = 5432
 METRICS_PORT = 9187
 
+DATABASE = "example.com/database"  # a label of the server and its claim, with the Database's name
 PART_OF = "example.com/part-of"  # a label of all Pods and Jobs, with the Database's name
 IMAGE = "example.com/image"  # an annotation: the image of a claim's data, or the target of a migration
 FOR_BACKUP = "example.com/for-backup"  # a label of a StatefulSet that the finalizer has created
@@ -22,6 +25,11 @@ def password_name(db: Database) -> str:
 def claim_name(db: Database) -> str:
     """Return the name under which the StatefulSet looks for its claim."""
     return f"data-{db.name}-0"
+
+
+def is_claim_of(db: Database, claim: opkit.Body) -> bool:
+    """Return whether a claim is meant for a Database. It has no owner reference, because it must outlive that."""
+    return claim.labels.get(DATABASE) == db.name or IMAGE in claim.annotations
 
 
 def password_secret(db: Database, password: str) -> k8s.V1Secret:
@@ -114,7 +122,7 @@ def backup_job(db: Database, image: str) -> k8s.V1Job:
 
 def _server_labels(db: Database) -> dict[str, str]:
     """Return the labels that select the server. The Pods of Jobs lack them, so they get no connections."""
-    return {"example.com/database": db.name}
+    return {DATABASE: db.name}
 
 
 def _stateful_set_spec(

@@ -21,11 +21,16 @@ import opkit
 
 opkit.use_defaults("0.4")
 
-BACKUP_POLL = 30
+WAIT = 30  # a finalizer waits by returning a delay; a change of a child calls it sooner
 SECRETS = opkit.watch(V1Secret, metadata_only=True)  # keeps the data of all Secrets out of the cache
 JOBS = opkit.watch(V1Job, label_selector=children.PART_OF)
 PODS = opkit.watch(V1Pod, label_selector=children.PART_OF)
 OWNS = (SECRETS, JOBS, V1Service, V1StatefulSet, V1PodDisruptionBudget, "servicemonitors.v1.monitoring.coreos.com")
+
+
+@opkit.startup()
+def configure(settings: opkit.Settings) -> None:
+    settings.name = "database.example.com"  # never change it after you deploy
 
 
 def generate_password() -> str:
@@ -63,6 +68,10 @@ async def reconcile(
     if live is None or "deletionTimestamp" in live["metadata"]:
         return opkit.success()  # the cache is behind, and a foreground deletion may have removed the server already
     claim = await get_claim(db, cluster)
+    if claim and not children.is_claim_of(db, claim):
+        fix = f"Use another name, or give it the label {children.DATABASE}={db.name}"
+        conditions.set("Ready", False, "ClaimTaken", f"The claim {claim.name} is not this Database's. {fix}")
+        return opkit.success()
     password = await cluster.get("secrets", children.password_name(db), missing_ok=True)
     if claim and not password:
         # The data volume was initialized with the old password, so a new one would not work.
@@ -130,7 +139,7 @@ async def monitor(db: Database, cluster: opkit.Cluster, conditions: opkit.Condit
         conditions.remove("Monitored")
 
 
-@opkit.finalizer(Database, name="example.com/final-backup")  # an explicit name survives a rename of the function
+@opkit.finalizer(Database, name="example.com/final-backup")
 async def final_backup(
     db: Database | None, cluster: opkit.Cluster, secondary: opkit.Secondary, conditions: opkit.Conditions
 ) -> opkit.Result:
@@ -138,19 +147,19 @@ async def final_backup(
     if db is None:
         raise opkit.TemporaryError("the spec is invalid; correct it so that the backup can start")
     claim = await get_claim(db, cluster)
-    if claim is None:
+    if claim is None or not children.is_claim_of(db, claim):
         return opkit.success()  # there is no data
     upgrade = Upgrade(db, claim, secondary)
     if upgrade.is_running:
         conditions.set("Ready", False, "Migrating", f"Waiting for the Job {upgrade.job_name}; delete it to cancel")
-        return opkit.success(requeue_after=BACKUP_POLL)
+        return opkit.success(requeue_after=WAIT)
     await upgrade.record_image(cluster)
     if upgrade.image != db.spec.image:
         message = f"The image stays {upgrade.image}. If a migration had started, the data may be partly migrated"
         conditions.set("Upgraded", False, "Unfinished", message)
 
     if db.spec.finalBackup and not await provide_server(db, upgrade.image, cluster, secondary, conditions):
-        return opkit.success(requeue_after=BACKUP_POLL)
+        return opkit.success(requeue_after=WAIT)
     backup = opkit.create_only(children.backup_job(db, upgrade.image)) if db.spec.finalBackup else None
     (job,) = await cluster.sync([backup], group="backup")
     if job is None or opkit.is_ready(job):
@@ -158,9 +167,9 @@ async def final_backup(
     if workloads.has_failed(job):
         message = f"Delete the Job {job.name} to try again, or set spec.finalBackup to false"
         conditions.set("Ready", False, "BackupFailed", message)
-        raise opkit.TemporaryError(f"the backup failed. {message}", delay=BACKUP_POLL)
+        raise opkit.TemporaryError(f"the backup failed. {message}", delay=WAIT)
     conditions.set("Ready", False, "BackingUp", f"Waiting for the Job {job.name}")
-    return opkit.success(requeue_after=BACKUP_POLL)
+    return opkit.success(requeue_after=WAIT)
 
 
 async def provide_server(

@@ -22,7 +22,7 @@ async def grow(db: Database, claim: opkit.Body, cluster: opkit.Cluster, conditio
         conditions.set("StorageReady", True, "Provisioned", f"The volume has {capacity}")
         return None
     if wanted > requested:
-        change = {"spec": {"resources": {"requests": {"storage": wanted}}}}
+        change = {"metadata": {"uid": claim.uid}, "spec": {"resources": {"requests": {"storage": wanted}}}}
         try:
             await cluster.patch(V1PersistentVolumeClaim, claim.name, None, change)
         except (opkit.Forbidden, opkit.Invalid) as error:

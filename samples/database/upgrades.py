@@ -20,7 +20,7 @@ class Upgrade:
     def __init__(self, db: Database, claim: opkit.Body, secondary: opkit.Secondary) -> None:
         self.db = db
         self.claim = claim
-        # The name is the same for all images, so a volume never has two migrations.
+        # The name is the same for all images, so a volume never has two migrations. The UID ties it to this claim.
         self.job_name = f"{db.name[:46]}-migrate-{claim.uid[:8]}"
         self.job = secondary("jobs", self.job_name)
         self.pods = [pod for pod in secondary(V1Pod) if workloads.job_of(pod) == self.job_name]

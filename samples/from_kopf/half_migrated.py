@@ -1,6 +1,7 @@
 """Implement the operator halfway through its migration: opkit registers the hosts, and kopf writes the index."""
 
 import asyncio
+import contextlib
 import logging
 
 import kopf
@@ -21,6 +22,11 @@ core = kubernetes.client.CoreV1Api()
 custom = kubernetes.client.CustomObjectsApi()
 
 
+@opkit.startup()
+def set_name(settings):
+    settings.name = "website.example.com"  # never change it after you deploy
+
+
 # These replace kopf's field and delete handlers.
 
 
@@ -30,9 +36,10 @@ def reconcile(name, spec, cluster, patch):
     patch.status["host"] = spec["host"]
 
 
-@opkit.finalizer("websites.v1.example.com")
+@opkit.finalizer("websites.v1.example.com", name="example.com/leave")
 def leave(name, cluster):
-    set_host(name, None, cluster)
+    with contextlib.suppress(opkit.NotFound):  # deleting the namespace also deletes `hosts`
+        set_host(name, None, cluster)
 
 
 def set_host(name, host, cluster):
@@ -85,7 +92,11 @@ def write_index(name, namespace, spec, memo, pages, **_):
     except kubernetes.client.ApiException as error:
         if error.status != 409:
             raise
-        core.patch_namespaced_config_map(f"{name}-index", namespace, index)
+        stored = core.read_namespaced_config_map(f"{name}-index", namespace).metadata
+        if ("Website", name) not in [(owner.kind, owner.name) for owner in stored.owner_references or ()]:
+            raise kopf.TemporaryError(f"the ConfigMap {stored.name} is not this Website's", delay=60) from None
+        index["metadata"]["uid"] = stored.uid  # the patch fails if the ConfigMap has been replaced
+        core.patch_namespaced_config_map(stored.name, namespace, index)
 
 
 def annotate(pages, namespace, name):

@@ -1,6 +1,6 @@
 """Implement the operator of `kopf_handlers.py` with opkit: one reconcile handler and one finalizer."""
 
-from collections.abc import Callable
+import contextlib
 from typing import Any
 
 import opkit
@@ -13,6 +13,7 @@ WEBSITES = "websites.v1.example.com"
 
 @opkit.startup()
 def configure(settings: opkit.Settings, memo: opkit.Memo) -> None:
+    settings.name = "website.example.com"  # never change it after you deploy
     settings.parallel.limit = 10
     memo.footer = "Have a nice day!"
 
@@ -34,7 +35,7 @@ def reconcile(
     website: Body,
     spec: dict[str, Any],
     memo: opkit.Memo,
-    secondary: Callable[[str], list[Body]],
+    secondary: opkit.Secondary,
     cluster: opkit.BlockingCluster,
     patch: opkit.Patch,
 ) -> None:
@@ -53,9 +54,10 @@ def reconcile(
     patch.status["host"] = spec["host"]
 
 
-@opkit.finalizer(WEBSITES)
+@opkit.finalizer(WEBSITES, name="example.com/leave")
 def leave(name: str, cluster: opkit.BlockingCluster) -> None:
-    set_host(name, None, cluster)
+    with contextlib.suppress(opkit.NotFound):  # deleting the namespace also deletes `hosts`
+        set_host(name, None, cluster)
 
 
 def set_host(name: str, host: str | None, cluster: opkit.BlockingCluster) -> None:

@@ -51,7 +51,11 @@ def write_index(name, namespace, spec, memo, pages, **_):
     except kubernetes.client.ApiException as error:
         if error.status != 409:
             raise
-        core.patch_namespaced_config_map(f"{name}-index", namespace, index)
+        stored = core.read_namespaced_config_map(f"{name}-index", namespace).metadata
+        if ("Website", name) not in [(owner.kind, owner.name) for owner in stored.owner_references or ()]:
+            raise kopf.TemporaryError(f"the ConfigMap {stored.name} is not this Website's", delay=60) from None
+        index["metadata"]["uid"] = stored.uid  # the patch fails if the ConfigMap has been replaced
+        core.patch_namespaced_config_map(stored.name, namespace, index)
 
 
 def annotate(pages, namespace, name):
@@ -115,7 +119,11 @@ def move(new, name, namespace, reason, patch, **_):
 
 @kopf.on.delete(*WEBSITES)
 def leave(name, namespace, **_):
-    set_host(name, namespace, None)
+    try:
+        set_host(name, namespace, None)
+    except kubernetes.client.ApiException as error:
+        if error.status != 404:  # deleting the namespace also deletes `hosts`
+            raise
 
 
 def set_host(name, namespace, host):

@@ -21,6 +21,11 @@ opkit.use_defaults("0.4")
 ALPHABET = string.ascii_letters + string.digits
 
 
+@opkit.startup()
+def configure(settings: opkit.Settings) -> None:
+    settings.name = "password.example.com"  # never change it after you deploy
+
+
 # With `owns`, a deleted Secret triggers its Password, and `opkit generate` grants access to Secrets.
 @opkit.reconcile("passwords.v1.example.com", owns=["secrets"])
 def generate(
@@ -37,8 +42,17 @@ def generate(
     if existing is None:
         pykube.Secret(api, secret_for(password, length)).create()
         logger.info("Generated a password of %s characters.", length)
+    elif not is_owned_by(existing, password):
+        raise opkit.TemporaryError(f"the Secret {name} is not this Password's; rename one, or add an owner reference")
     # An existing password is kept even if `length` changes, because it may be in use.
     patch.status["secret"] = name
+
+
+def is_owned_by(secret: pykube.Secret, password: Body) -> bool:
+    """Return whether a Secret belongs to a Password. It compares names, because a restore changes the UID."""
+    references = secret.metadata.get("ownerReferences", [])
+    owners = [(owner["apiVersion"], owner["kind"], owner["name"]) for owner in references]
+    return (password["apiVersion"], password["kind"], password.name) in owners
 
 
 def secret_for(password: Body, length: int) -> dict[str, Any]:

@@ -30,11 +30,21 @@ def test_generates_a_password_of_the_requested_length(op, secret):
     assert op.get(password).status == {"secret": "db"}
 
 
-def test_keeps_an_existing_password(op, secret):
-    secret.objects.return_value.get_or_none.return_value = secret
-    op.add("passwords", "db", spec={"length": 99})
+def test_keeps_an_existing_password(op, secret, mocker):
+    owner = {"apiVersion": "example.com/v1", "kind": "Password", "name": "db"}
+    secret.objects.return_value.get_or_none.return_value = mocker.Mock(metadata={"ownerReferences": [owner]})
+    password = op.add("passwords", "db", spec={"length": 99})
     op.drain()
     secret.assert_not_called()
+    assert op.get(password).status == {"secret": "db"}
+
+
+def test_does_not_publish_a_foreign_secret(op, secret, mocker):
+    secret.objects.return_value.get_or_none.return_value = mocker.Mock(metadata={})
+    password = op.add("passwords", "db", spec={})
+    op.drain()
+    assert "not this Password's" in str(op.calls("generate")[-1].error)
+    assert "secret" not in op.get(password).status
 
 
 def test_creates_a_deleted_secret_again(op, secret):

@@ -130,3 +130,22 @@ def test_a_migration_that_completes_during_a_run_is_recorded(op, running):
     op.advance(1)
     finish(op, only_job(op))
     assert (image(op), op.list("jobs")) == ("pg:2", [])
+
+
+def test_a_foreign_claim_is_used_only_once_it_has_the_label(op):
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    theirs = op.get(op.add(*CLAIM, spec=spec))
+    op.add("secrets", "orders-password", stringData={"password": "theirs"})
+    db = op.add("databases", "orders", spec={})
+    op.settle()
+    assert reason(op, db) == "ClaimTaken"
+    op.delete(db)
+    op.settle()
+    assert not op.exists(db)
+    assert op.get(CLAIM) == theirs
+
+    db = op.add("databases", "orders", spec={})
+    op.settle()
+    op.modify(CLAIM, {"metadata": {"labels": {"example.com/database": "orders"}}})
+    op.settle()
+    assert reason(op, db) == "Starting"

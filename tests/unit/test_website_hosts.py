@@ -1,4 +1,4 @@
-"""Test the `from_kopf` sample's conflicts over a host. Its own tests stay few, because all are searched for faults."""
+"""Test the `from_kopf` sample's use of shared objects. Its own tests stay few, because all are searched for faults."""
 
 import pytest
 
@@ -46,3 +46,17 @@ def test_a_host_that_is_taken_between_the_read_and_the_write_is_kept(op, patches
     op.advance(A_WHILE)
     assert hosts(op) == {"shop.example.com": "rival"}
     assert "host" not in op.get(shop).status
+
+
+def test_a_foreign_config_map_with_the_name_of_the_index_is_kept(op):
+    theirs = op.get(op.add("configmaps", "shop-index", data={"text": "theirs"}))
+    op.add("websites", "shop", spec=SHOP)
+    op.advance(2 * A_WHILE)
+    assert op.get("configmaps", "shop-index") == theirs
+
+
+def test_a_website_can_be_deleted_after_the_hosts(op, shop):
+    op.delete(("configmaps", "hosts"))
+    op.delete(shop)
+    op.advance(A_WHILE)
+    assert not op.exists(shop)
