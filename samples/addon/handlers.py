@@ -25,6 +25,11 @@ CRD = "CustomResourceDefinition"
 AWAITED = {CRD, "DaemonSet", "Deployment", "Job", "StatefulSet"}
 
 
+@opkit.startup()
+def configure(settings: opkit.Settings) -> None:
+    settings.name = "addon.example.com"  # never change it after you deploy
+
+
 @opkit.reconcile(Addon, owns=KINDS, cross_namespace=True, health=True)
 def reconcile(addon: Addon, cluster: opkit.BlockingCluster, conditions: opkit.Conditions) -> None:
     manifests = opkit.load_manifests(render(addon))

@@ -16,7 +16,8 @@ SECRETS = opkit.watch("secrets", metadata_only=True)  # keeps the data of all Se
 
 
 @opkit.startup()
-async def start(memo: opkit.Memo) -> None:
+async def start(settings: opkit.Settings, memo: opkit.Memo) -> None:
+    settings.name = "buckets.example.com"  # never change it after you deploy
     memo.session = open_session(os.environ.get("STORAGE_URL") or service.start())
 
 
@@ -65,8 +66,9 @@ async def reconcile(
         # An empty replacement would hide the loss of the data.
         conditions.set("Ready", False, "BucketMissing", f"Restore {bucket_id}, or delete and recreate this Bucket")
         return
-    wanted, allowed = {namespace, *bucket.spec.copyTo}, {namespace, *config.spec.copyNamespaces}
-    await cluster.sync([connection_secret(bucket, one, connection) for one in sorted(wanted & allowed)])
+    wanted = {namespace, *bucket.spec.copyTo}
+    allowed = {namespace, *config.spec.copyNamespaces}
+    await cluster.sync([connection_secret(bucket, target, connection) for target in sorted(wanted & allowed)])
     if denied := sorted(wanted - allowed):
         conditions.set("Ready", False, "CopyDenied", f"The ProviderConfig allows no copy in {', '.join(denied)}")
     else:

@@ -9,6 +9,11 @@ import opkit
 opkit.use_defaults("0.4")
 
 
+@opkit.startup()
+def configure(settings: opkit.Settings) -> None:
+    settings.name = "greeting.example.com"  # never change it after you deploy
+
+
 @opkit.reconcile("greetings.v1.example.com")
 def greet(spec: dict[str, Any], patch: opkit.Patch, logger: logging.LoggerAdapter[logging.Logger]) -> None:
     # Called with the object's current state: after it is created, after its spec changes, after a restart, and at each

@@ -22,6 +22,11 @@ RETRY_DELAY = 1
 Entry = dict[str, Any]
 
 
+@opkit.startup()
+def configure(settings: opkit.Settings) -> None:
+    settings.name = "route-proxy.example.com"  # never change it after you deploy
+
+
 def allowed_namespaces(route: Route) -> set[str | None]:
     """Return the namespaces whose Proxies may serve a Route. Anyone can write a selector, so the Route decides."""
     listed = route.annotations.get("example.com/proxy-namespaces", "").split(",")
@@ -62,7 +67,7 @@ async def reconcile(
     return await write_entries(cluster, proxy, secondary(Route), served)
 
 
-@opkit.finalizer(Proxy)
+@opkit.finalizer(Proxy, name="example.com/remove-entries")
 async def remove_entries(proxy: Body, secondary: Secondary, cluster: Cluster) -> opkit.Result:
     return await write_entries(cluster, proxy, secondary(Route, source=proxies_in_status), served=[])
 

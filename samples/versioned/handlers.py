@@ -14,7 +14,12 @@ CREATED_BY = "example.com/created-by"
 WHEN_FULL = "example.com/when-full"  # keeps the field that v1alpha1 lacks
 
 
-@opkit.reconcile(Memcached, owns=["services.v1", "deployments.apps"], health=True)
+@opkit.startup()
+def configure(settings: opkit.Settings) -> None:
+    settings.name = "memcached.example.com"  # never change it after you deploy
+
+
+@opkit.reconcile(Memcached, owns=["services", "deployments.apps"], health=True)
 async def reconcile(cache: Memcached, cluster: opkit.Cluster, conditions: opkit.Conditions) -> None:
     """Create or repair the children of a Memcached, and report whether it is ready."""
     _, servers = await cluster.sync([children.service(cache), children.deployment(cache)])
@@ -49,7 +54,8 @@ def megabytes(cache: Memcached) -> int:
 @opkit.convert(from_=AlphaMemcached, to=Memcached)
 def to_v1(body: opkit.Body) -> opkit.Body:
     """Rename `size` to `replicas`, and group the memory settings."""
-    spec, memory = body.get("spec", {}), dict[str, Any]()
+    spec = body.get("spec", {})
+    memory: dict[str, Any] = {}
     move(spec, "size", spec, "replicas")
     move(spec, "megabytes", memory, "megabytes")
     move(body["metadata"].get("annotations", {}), WHEN_FULL, memory, "whenFull")

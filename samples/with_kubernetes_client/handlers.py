@@ -17,6 +17,11 @@ from opkit import Body
 opkit.use_defaults("0.4")
 
 
+@opkit.startup()
+def configure(settings: opkit.Settings) -> None:
+    settings.name = "disk.example.com"  # never change it after you deploy
+
+
 # With `owns`, a claim that changes or is deleted triggers its Disk, and `opkit generate` grants access to claims.
 @opkit.reconcile("disks.v1.example.com", owns=["persistentvolumeclaims"])
 def claim(
