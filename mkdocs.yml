@@ -77,6 +77,7 @@ nav:
       - docs/guides/charts.md
       - docs/guides/other-objects.md
       - docs/guides/external-services.md
+      - docs/guides/recipes.md
       - docs/guides/typed-resources.md
       - docs/guides/webhooks.md
       - docs/guides/testing.md
@@ -129,6 +130,7 @@ nav:
           - docs/reference/replicas.md
           - docs/reference/queue-backends.md
       - docs/reference/limitations.md
+      - docs/reference/terms.md
       - docs/reference/legacy-names.md
   - Samples:
       - Minimal: samples/minimal/README.md
