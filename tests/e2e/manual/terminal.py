@@ -52,6 +52,23 @@ class Terminal:
             return _wait_for(lambda: self._finish(command), expected)
         return self._finish(command)
 
+    def check(self, script):
+        """Run a script whose output the page does not show, and return that output. Each command must succeed."""
+        process = self._open(f"set -eo pipefail\n{script}", subprocess.PIPE)
+        output = process.communicate(timeout=120)[0]
+        assert process.returncode == 0, f"$ {script}\n{output}"
+        return output
+
+    def write(self, file):
+        """Write a file that a page shows."""
+        path = self.directory / file.name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(file.text)
+
+    def stop_operator(self):
+        if self.operator:
+            _stop(self.operator)
+
     def _open(self, command, output):
         options = {"cwd": self.directory, "env": self.variables, "start_new_session": True, "text": True}
         process = subprocess.Popen(
@@ -73,8 +90,8 @@ class Terminal:
 
     def _start(self, command):
         is_operator = "opkit apiserver" not in command
-        if is_operator and self.operator:
-            _stop(self.operator)
+        if is_operator:
+            self.stop_operator()
         log = self.stack.enter_context(tempfile.NamedTemporaryFile("w"))  # noqa: SIM115 (the stack closes it)
         # Tests run in parallel, and would compete for the usual port of the web UI.
         address = f"OPKIT_RUN_UI=127.0.0.1:{free_port()} " if command.startswith("opkit dev") else ""

@@ -28,9 +28,7 @@ def test_commands_print_what_the_page_shows(page, tmp_path):
             terminal.variables["TEST_DATABASE_URL"] = stack.enter_context(postgres_server()).url()
         for step in steps(page):
             if isinstance(step, File):
-                path = terminal.directory / step.name
-                path.parent.mkdir(parents=True, exist_ok=True)
-                path.write_text(step.text)
+                terminal.write(step)
                 continue
             printed = terminal.run(step.line, step.output)
             shown = f"{step.output}\n..." if KEEPS_RUNNING.match(step.line) else step.output
