@@ -17,10 +17,10 @@ from opkit._core.api.health import HEALTH_CONDITIONS
 from opkit._core.api.resource import Resource, TrackedResource
 from opkit._core.config.defaults import DefaultsInEffect
 from opkit._core.reconcile.report import Outcome, Report, Subject
-from opkit._runtime.controller.error_edit import ErrorEdit, edit_for
 from opkit._runtime.controller.error_tracker import ErrorTracker
 from opkit._runtime.controller.failure_events import FailureEvents
-from opkit._runtime.controller.health_edit import health_edit_for, remove_health_changes
+from opkit._runtime.controller.health_edit import remove_health_changes
+from opkit._runtime.controller.managed_conditions import ManagedConditions, managed_conditions
 from opkit._runtime.handlers.patch import Patch
 from opkit._runtime.handlers.run import Run
 from opkit._runtime.scheduling.retry_policy import RetryPolicy, is_free_retry
@@ -151,13 +151,12 @@ class Results:
             self._failures.post(request.key, report)
         return again if edit is None else edit.follow_up(again, now)
 
-    def _edit_for(self, request: Request, report: Report) -> ErrorEdit | None:
+    def _edit_for(self, request: Request, report: Report) -> ManagedConditions | None:
         """Return the edit of the conditions that opkit maintains, if a finished reconcile needs one."""
         if self._errors is None or not self._errors.group.by_type:
             return None
         saw_failure = request.key in self.failing
-        health = health_edit_for(self._errors, request, report, self.policy, self._now(), saw_failure=saw_failure)
-        return health or edit_for(self._errors, request, report, saw_failure=saw_failure)
+        return managed_conditions(self._errors, request, report, self.policy, self._now(), saw_failure=saw_failure)
 
     def clear_failure(self, uid: str) -> None:
         """Stop counting an object as failing."""
@@ -165,7 +164,7 @@ class Results:
         if self.failing.pop(uid, None) is not None and self._failures is not None:
             self._failures.forget(uid)
 
-    async def _write_with_error(self, report: Report, edit: ErrorEdit) -> None:
+    async def _write_with_error(self, report: Report, edit: ManagedConditions) -> None:
         """
         Send a handler's patch, and set or clear the error condition.
 
@@ -316,6 +315,8 @@ class Results:
             # A CRD's scope is immutable, so the CRD was recreated and its old objects were deleted.
             raise ObjectGone.was(subject.body)
 
+        managed = conditions if isinstance(conditions, ManagedConditions) else None
+
         def send(resource: Resource) -> Awaitable[list[str]]:
             sender = PatchSender(
                 self._writer,
@@ -324,8 +325,8 @@ class Results:
                 written_by=(self._controller, identity(subject.body)),
                 manager=self._manager,
                 on_error=functools.partial(self._unsent.note_failure, subject),
-                defers_conditions=isinstance(conditions, ErrorEdit),
-                observed_generation=conditions.observed_generation if isinstance(conditions, ErrorEdit) else None,
+                defers_conditions=managed is not None,
+                observed_generation=None if managed is None else managed.observed_generation,
             )
             return sender.send(patch, conditions, reads_live=reads_live)
 
