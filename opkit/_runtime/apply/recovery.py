@@ -6,9 +6,9 @@ import dataclasses
 import enum
 
 from opkit._client.transport.retries import is_unparsable, own_conflict
-from opkit._runtime.apply.collisions import is_validation_error
 from opkit._runtime.apply.remedies import remedy_for
 from opkit._runtime.apply.request import IF_ABSENT, Attempt
+from opkit._runtime.apply.validation_causes import is_validation_error
 from opkit._runtime.writer.parse_errors import causes_of
 from opkit.errors import ApiError
 

@@ -8,9 +8,11 @@ from opkit._client.transport.retries import is_transient
 from opkit._core.api.body import Raw, identity, metadata, reference
 from opkit._core.api.protocol import ClusterApi
 from opkit._kubemodel import field_sets
-from opkit._runtime.apply.collisions import Collisions, is_validation_error
+from opkit._runtime.apply.collisions import Collisions
+from opkit._runtime.apply.culprit_search import CulpritSearch
 from opkit._runtime.apply.request import ApplyRequest
 from opkit._runtime.apply.stored import patch_if_unchanged, read_stored, write_managed_fields
+from opkit._runtime.apply.validation_causes import is_validation_error
 from opkit._runtime.writer.field_managers import with_sole_owner
 from opkit.errors import ApiError
 
@@ -51,7 +53,7 @@ async def repair_collisions(
         pin = {"op": "replace", "path": "/metadata/resourceVersion", "value": meta.get("resourceVersion")}
         await patch_if_unchanged(server, request, live, [pin, *removals], "json")
         return
-    paths, are_removable = await collisions.find(error, dry_run)
+    paths, are_removable = await CulpritSearch(collisions, dry_run).find(error)
     # `None` asks for the removal, so a default needs no force.
     are_unset = set(paths).issubset(unset)
     may_remove = may_remove or (are_unset and not any(map(collisions.is_theirs, paths)))

@@ -5,7 +5,7 @@ from __future__ import annotations
 from opkit._core.api.body import Raw, finalizers, metadata
 from opkit._core.api.children import IN_USE_INFIX
 from opkit._core.api.protocol import Propagation
-from opkit._runtime.apply.collisions import is_validation_error
+from opkit._runtime.apply.validation_causes import is_validation_error
 from opkit._runtime.children.decisions import ChildOptions, WriteAction, decide_write
 from opkit._runtime.children.marks import RETAINED, Marks, Relation
 from opkit._runtime.children.ownership import Author
