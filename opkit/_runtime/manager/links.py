@@ -22,6 +22,7 @@ from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.manager.modes import Mode
 from opkit._runtime.manager.served_resource import Controller, ServedResource
 from opkit._runtime.manager.wiring import secondary_informer
+from opkit._runtime.sources.dependents import Dependents
 from opkit._runtime.sources.label_index import LabelIndex
 from opkit._runtime.sources.mapper import Mapper
 from opkit._runtime.sources.object_usage import ObjectUsage
@@ -30,7 +31,8 @@ from opkit._runtime.sources.protection import Protector, Referrers
 from opkit._runtime.sources.reader import SecondaryReader
 from opkit._runtime.sources.referenced import NamespaceSource, Referenced, SelectedNamespaces
 from opkit._runtime.sources.references import ChainedIndex, ReferenceIndex
-from opkit._runtime.sources.secondary import Dependents, former_owners, owners
+from opkit._runtime.sources.relations import PrimaryIndex
+from opkit._runtime.sources.secondary import former_owners, owners
 from opkit._runtime.sources.targets import Target, namespace_targets, targets_in
 from opkit._runtime.sources.wait_reports import WaitReports
 
@@ -58,7 +60,7 @@ class _Connected:
 
     served: ServedResource
     hop: Hop
-    dependents: Dependents
+    referenced: Referenced
     reader: SecondaryReader
 
 
@@ -79,21 +81,21 @@ class Linker:
         if isinstance(relation, Reference):
             self._connect_reference(link, relation, watch)
             return
-        primary, crosses = link.primary.served_as, link.controller.plan.cross_namespace
+        primary = link.primary.served_as
+        secondary = link.secondary.served_as
+        options = self._options(link)
         if relation is None:
-            dependents = Dependents(
-                relate=owners(primary, cross_namespace=crosses),
-                owner=primary.current.kind_name,
-                crosses_namespaces=crosses,
-                also_triggers=former_owners(primary, self._runtime.settings.name)
-                if link.controller.plan.health
-                else None,
-                **self._options(link, watch),
-            )
+            plan = link.controller.plan
+            relate = owners(primary, cross_namespace=plan.cross_namespace)
+            former = former_owners(primary, self._runtime.settings.name) if plan.health else None
+            index = PrimaryIndex(secondary, watch.store, relate, also_triggers=former)
+            owner = primary.current.kind_name
+            dependents = Dependents(index, owner=owner, crosses_namespaces=plan.cross_namespace, **options)
             self._connect_keeper(link, watch)
         else:
-            mapper = Mapper(functools.partial(_call, relation.mapper, link.secondary.served_as, self._runtime), primary)
-            dependents = Dependents(relate=mapper.names, is_local=mapper.is_local, **self._options(link, watch))
+            mapper = Mapper(functools.partial(_call, relation.mapper, secondary, self._runtime), primary)
+            index = PrimaryIndex(secondary, watch.store, mapper.names)
+            dependents = Dependents(index, is_local=mapper.is_local, **options)
         self._attach(link, watch, dependents)
 
     def _connect_keeper(self, link: Link, watch: Informer) -> None:
@@ -125,12 +127,12 @@ class Linker:
         source.add_index(index.update)
         # Readers are refreshed in the order of their attachment, and this one needs the Namespaces.
         namespaces, namespace_reader = self._connect_namespaces(link, index, source, via)
-        dependents = Referenced(_chained(index, via), namespaces, **self._options(link, watch))
-        reader = self._attach(link, watch, dependents)
+        referenced = Referenced(link.secondary.served_as, watch.store, _chained(index, via), namespaces)
+        reader = self._attach(link, watch, Dependents(referenced, **self._options(link)))
         reader.namespace_reader = namespace_reader
         reader.via = via.reader if via is not None else None
         hop = Hop(index, link.secondary.served_as, watch, reader.read, via.hop if via is not None else None)
-        self._references[controller, relation] = _Connected(link.secondary, hop, dependents, reader)
+        self._references[controller, relation] = _Connected(link.secondary, hop, referenced, reader)
 
         # An object could leave a selector unobserved, and keep its finalizer forever.
         if relation.protect and (link.options.label_selector or link.options.field_selector):
@@ -157,9 +159,9 @@ class Linker:
             LabelIndex(watch.store),
         )
         source.add_index(index.update)
-        dependents = SelectedNamespaces(_chained(index, via), **self._options(link, watch))
-        reader = self._attach(link, watch, dependents)
-        return NamespaceSource(reader.read, dependents.queries_of), reader
+        selected = SelectedNamespaces(link.secondary.served_as, watch.store, _chained(index, via))
+        reader = self._attach(link, watch, Dependents(selected, **self._options(link)))
+        return NamespaceSource(reader.read, selected.queries_of), reader
 
     def _protector(self, referring: ServedResource, referenced: ServedResource) -> Protector:
         """Return the protector for a pair of kinds, whose functions and API versions share one finalizer."""
@@ -193,7 +195,7 @@ class Linker:
         if self._can_skip_applies(link):
             has_selector = link.options.label_selector is not None
             cache = OwnedCache(
-                watch.store, watch.progress, dependents.related, runtime.cluster, has_selector=has_selector
+                watch.store, watch.progress, dependents.relation.related, runtime.cluster, has_selector=has_selector
             )
             secondaries.owned_caches.setdefault(reader.resource.kind_key, []).append(cache)
         if secondaries.is_used:
@@ -208,12 +210,10 @@ class Linker:
         is_wanted = settings.reconcile.skip_no_op_applies and link.controller.secondaries.is_used
         return is_complete and is_wanted and settings.parallel.conflict is not ConflictStrategy.DISCARD
 
-    def _options(self, link: Link, watch: Informer) -> dict[str, Any]:
-        """Return the arguments that all kinds of `Dependents` take."""
+    def _options(self, link: Link) -> dict[str, Any]:
+        """Return the arguments of `Dependents` that don't depend on the relation."""
         runtime, scheduler = self._runtime, link.controller.scheduler
         return {
-            "resource": link.secondary.served_as,
-            "store": watch.store,
             "scheduler": scheduler,
             "on_filtered": link.primary.kind.observer.on_filtered,
             # The metadata alone does not show whether anything else has changed too.
@@ -229,7 +229,7 @@ class Linker:
 
 
 def _chained(index: ReferenceIndex, via: _Connected | None) -> ReferenceIndex | ChainedIndex:
-    return index if via is None else ChainedIndex(index, via.reader.read, via.dependents.related)
+    return index if via is None else ChainedIndex(index, via.reader.read, via.referenced.related)
 
 
 def _call(handler: Handler, resource: TrackedResource, runtime: Runtime, raw: Raw) -> Any:

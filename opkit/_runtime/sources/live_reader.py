@@ -18,9 +18,11 @@ from opkit._runtime.cache.progress import Scope, WatchProgress
 from opkit._runtime.cache.store import Store
 from opkit._runtime.observers.observer import Write
 from opkit._runtime.scheduling.sync_waits import WatchKey
+from opkit._runtime.sources.dependents import Dependents
 from opkit._runtime.sources.overlay import Overlay
 from opkit._runtime.sources.reader import SecondaryReader, both_selectors
-from opkit._runtime.sources.secondary import Dependents, Lookup, ResolvedSelector
+from opkit._runtime.sources.resolved_references import ResolvedSelector
+from opkit._runtime.sources.secondary import Lookup
 from opkit._runtime.writer.concurrency import map_concurrently
 from opkit._runtime.writer.writer import Writer
 
@@ -59,7 +61,7 @@ class LiveReader(SecondaryReader):
         self._changes += 1
         self._listed_for[uid] = namespaces
         denied = self._denied_for.setdefault(uid, set())
-        names = self._dependents.names(primary)
+        names = self._references(primary).names
 
         async def list_in(namespace: Scope, labels: str | None = None) -> None:
             with self._skip_if_forbidden(primary, namespace, denied):
@@ -70,12 +72,12 @@ class LiveReader(SecondaryReader):
                 await self._list((own, None), snapshot, primary)
             # The label avoids listing every object of the kind in the whole cluster.
             await map_concurrently(lambda namespace: list_in(namespace, f"{OWNER_LABEL}={uid}"), namespaces)
-        elif names is None:
+        elif self._referenced is None:
             await map_concurrently(list_in, namespaces)
-        for name in names or ():
+        for name in names:
             if name[0] in namespaces:
                 await self._list(name, snapshot)
-        for selector in self._dependents.selectors(primary):
+        for selector in self._references(primary).selectors:
             await self._list_matches(primary, selector)
 
     async def _list_matches(self, primary: Raw, selector: ResolvedSelector) -> None:
@@ -156,10 +158,10 @@ class WatchingLiveReader(LiveReader):
     """
 
     async def children(self, primary: Raw, labels: str, *, is_refreshed: bool, is_reconcile: bool) -> list[Raw]:
-        is_list_costly = labels == GROUP_LABEL and not is_refreshed and len(self._dependents) > _FEW_CHILDREN
+        is_list_costly = labels == GROUP_LABEL and not is_refreshed and len(self._index or ()) > _FEW_CHILDREN
         if is_list_costly and is_reconcile and self._is_triggered_by_children(primary):
             await SecondaryReader.refresh(self, primary)  # lists only what may be stale, as after a failover
-            return self._merge(self._overlay, self._dependents.cached(primary), primary, None)
+            return self._merge(self._overlay, self._relation.cached(primary), primary, None)
         return await super().children(primary, labels, is_refreshed=is_refreshed, is_reconcile=is_reconcile)
 
     def _is_triggered_by_children(self, primary: Raw) -> bool:

@@ -24,8 +24,12 @@ from opkit._runtime.cache.informer import Informer
 from opkit._runtime.cache.progress import Scope, version_number
 from opkit._runtime.observers.observer import Write
 from opkit._runtime.scheduling.sync_waits import AwaitedLists, WatchKey
+from opkit._runtime.sources.dependents import Dependents
 from opkit._runtime.sources.overlay import Overlay, is_removed
-from opkit._runtime.sources.secondary import Dependents, Lookup, name_of
+from opkit._runtime.sources.referenced import Referenced
+from opkit._runtime.sources.relations import PrimaryIndex
+from opkit._runtime.sources.resolved_references import NO_REFERENCES, ResolvedReferences
+from opkit._runtime.sources.secondary import Lookup, name_of
 from opkit._runtime.writer.concurrency import map_concurrently
 from opkit._runtime.writer.writer import Writer
 from opkit.errors import ApiError, Forbidden, NotSynced, is_not_leading
@@ -63,6 +67,11 @@ class SecondaryReader:
         self.namespace_reader: SecondaryReader | None = None
         """The reader of the Namespaces that this one's namespace selectors match."""
         self._dependents = dependents
+        self._relation = dependents.relation
+        self._index = self._relation if isinstance(self._relation, PrimaryIndex) else None
+        """The relation, if the secondary objects name their primary objects."""
+        self._referenced = self._relation if isinstance(self._relation, Referenced) else None
+        """The relation, if the primary objects name their secondary objects."""
         self._progress = watch.progress
         self._cluster = cluster
         self._writer = writer
@@ -91,11 +100,15 @@ class SecondaryReader:
     @property
     def resource(self) -> Resource:
         """Return the secondary resource."""
-        return self._dependents.served_as.current
+        return self._relation.resource.current
 
     def hold(self, primary: Raw) -> None:
         """Let the reads of one handler call share a primary object's resolved references, until `release`."""
-        self._dependents.hold(primary, self._revision_of_inputs)
+        if self._referenced is not None:
+            self._referenced.hold(primary, self._revision_of_inputs)
+
+    def _references(self, primary: Raw) -> ResolvedReferences:
+        return NO_REFERENCES if self._referenced is None else self._referenced.references(primary)
 
     def _revision_of_inputs(self) -> object:
         """Return a value that changes whenever the readers that this one depends on may read something else."""
@@ -108,7 +121,8 @@ class SecondaryReader:
     def read(self, primary: Raw, namespace: str | None = None, name: str | None = None) -> list[Raw]:
         """Return a primary object's secondary objects, at least those with a namespace and name. Raises `NotSynced`."""
         uid, kind = identity(primary), self.resource.kind_name
-        self._dependents.check(primary)
+        if self._referenced is not None:
+            self._referenced.check(primary)
         if uid in self._unknown:
             raise NotSynced(
                 f"a write to {kind} failed with an unknown outcome; they are listed again before the next reconcile"
@@ -128,29 +142,30 @@ class SecondaryReader:
 
     def referenced(self, primary: Raw) -> tuple[tuple[str | None, str], ...]:
         """Return the names that a references function gives. Raises `NotSynced` or `PermanentError`."""
-        self._dependents.check(primary)
-        return self._dependents.names(primary) or ()
+        if self._referenced is not None:
+            self._referenced.check(primary)
+        return self._references(primary).names
 
     def namespaces_of(self, primary: Raw, name: str) -> Collection[str | None]:
         """Return the namespaces in which a references function has last given a name."""
-        return self._dependents.namespaces_of(primary, name)
+        return self._references(primary).namespaces_of(name)
 
     def reaches_other_namespaces(self, primary: Raw) -> bool:
         """Return whether a primary object refers or is mapped to objects in another namespace, existing or not."""
         if not self.resource.namespaced:
             return False
-        namespaces = set(self._dependents.named_namespaces(primary))
-        for selector in self._dependents.selectors(primary):
+        namespaces = set(self._references(primary).named_namespaces)
+        for selector in self._references(primary).selectors:
             if selector.namespaces is None and selector.query.namespace is None:
                 return True
             namespaces.update(selector.namespaces or ())
-        if self._dependents.names(primary) is None:  # only the objects of a mapper can tell
+        if self._referenced is None:  # only the objects of a mapper can tell
             namespaces.update(metadata(raw).get("namespace") for raw in self._read_known(primary, []))
         return not namespaces <= {metadata(primary).get("namespace")}
 
     def is_invalid_referrer(self, primary: Raw) -> bool:
         """Return whether a primary object's own references function fails for it, or can't be called."""
-        return self._dependents.is_invalid_referrer(primary)
+        return self._references(primary).is_invalid
 
     def omission(self, primary: Raw) -> NotSynced | None:
         """Return an error if `read` leaves out forbidden namespaces that might have secondary objects."""
@@ -165,9 +180,9 @@ class SecondaryReader:
         own = metadata(primary).get("namespace")
         if among is not None:
             denied = denied.intersection(among)
-        if self._dependents.names(primary) is not None:
+        if self._referenced is not None:
             selected = self._selected(primary, denied & self._scopes(own))
-            denied = selected.difference(self._dependents.named_namespaces(primary))
+            denied = selected.difference(self._references(primary).named_namespaces)
         return denied - {own}
 
     def _denied_lists(self, primary: Raw) -> set[Scope]:
@@ -181,8 +196,8 @@ class SecondaryReader:
             return False
         if self.is_owned:
             return self._dependents.crosses_namespaces or not metadata(primary).get("namespace")
-        selectors = self._dependents.selectors(primary)
-        return self._dependents.names(primary) is None or any(not selector.query.namespace for selector in selectors)
+        selectors = self._references(primary).selectors
+        return self._referenced is None or any(not selector.query.namespace for selector in selectors)
 
     @contextlib.contextmanager
     def _skip_if_forbidden(self, primary: Raw, namespace: Scope, denied: set[Scope]) -> Iterator[None]:
@@ -204,7 +219,7 @@ class SecondaryReader:
         """Return the known secondary objects, if the `required` namespaces, by default all of them, are synced."""
         if unsynced := self._unsynced(primary, required):
             raise self._unsynced_error(primary, unsynced, is_narrowed=required is not None)
-        return self._merge(self._overlay, self._dependents.cached(primary, lookup), primary, lookup)
+        return self._merge(self._overlay, self._relation.cached(primary, lookup), primary, lookup)
 
     def _unsynced(self, primary: Raw, required: list[str | None] | None) -> set[Scope]:
         """Return the watches whose lists a primary object must wait for."""
@@ -212,7 +227,7 @@ class SecondaryReader:
         unsynced = self._progress.unsynced
         if required is None:
             # Finding the namespaces also warns of references to unwatched ones.
-            is_watched = None in scopes or self._dependents.named_namespaces(primary) <= scopes
+            is_watched = None in scopes or self._references(primary).named_namespaces <= scopes
             if not unsynced and (is_watched or self._has_warned_of_reference):
                 return set()
             required = self._namespaces(primary, unsynced)
@@ -231,7 +246,7 @@ class SecondaryReader:
             return error  # any list can change which namespaces are skipped
         if denied := unsynced & progress.denied:
             error._awaited = AwaitedLists(progress, frozenset(denied), skips_denied=False)
-        elif is_narrowed or self._dependents.names(primary) is not None or not self._spans_namespaces(primary):
+        elif is_narrowed or self._referenced is not None or not self._spans_namespaces(primary):
             error._awaited = AwaitedLists(progress, frozenset(unsynced), skips_denied=True)
         else:
             error._awaited = AwaitedLists(progress, progress.scopes, skips_denied=True)
@@ -249,8 +264,8 @@ class SecondaryReader:
 
     def _merge(self, overlay: Overlay, found: list[Raw], primary: Raw, lookup: Lookup | None) -> list[Raw]:
         if not overlay.is_empty():
-            found = overlay.merge(found, self._dependents.keys_of(primary, lookup), lookup)
-        return self._dependents.narrow(found, primary)
+            found = overlay.merge(found, self._relation.keys_of(primary, lookup), lookup)
+        return self._references(primary).narrow(found)
 
     async def children(self, primary: Raw, labels: str, *, is_refreshed: bool, is_reconcile: bool) -> list[Raw]:
         """
@@ -264,14 +279,14 @@ class SecondaryReader:
     def count(self, uid: str) -> int | None:
         """Return the number of an owner's children, or `None` unless the cache has all that `children` would return."""
         is_complete = self.is_cached and not self._progress.unsynced and self._overlay.is_empty()
-        return self._dependents.count(uid) if is_complete else None
+        return self._index.count(uid) if is_complete and self._index is not None else None
 
     def _belonging(self, raw: Raw, primary: Raw) -> Iterable[Raw]:
         namespace, name = name_of(raw)
-        keys = self._dependents.keys_of(primary, Lookup(name, namespace))
-        if set(keys).isdisjoint(self._dependents.lookup_keys(raw)):
+        keys = self._relation.keys_of(primary, Lookup(name, namespace))
+        if set(keys).isdisjoint(self._relation.lookup_keys(raw)):
             return ()
-        return self._dependents.narrow([raw], primary)
+        return self._references(primary).narrow([raw])
 
     def includes(self, raw: Raw, primary: Raw) -> bool:
         """Return whether an object is watched as one of a primary object's secondary objects."""
@@ -279,7 +294,7 @@ class SecondaryReader:
 
     def is_related(self, raw: Raw) -> bool:
         """Return whether an object of the secondary resource has a primary object."""
-        return bool(self._dependents.related(raw))
+        return bool(self._relation.related(raw))
 
     def needs_refresh(self, primary: Raw) -> bool:
         """
@@ -311,7 +326,8 @@ class SecondaryReader:
 
     def release(self, uid: str) -> None:
         """Drop what was kept for one handler call."""
-        self._dependents.release(uid)
+        if self._referenced is not None:
+            self._referenced.release(uid)
 
     def forget(self, uid: str) -> None:
         """Forget the writes with an unknown outcome that a primary object's handler has sent."""
@@ -337,9 +353,9 @@ class SecondaryReader:
             return [namespace]
         scopes = self._scopes(namespace)
         candidates = scopes if candidates is None else candidates
-        if self._dependents.names(primary) is None or not scopes:
+        if self._referenced is None or not scopes:
             return sorted(candidates, key=str)
-        wanted = set(self._dependents.named_namespaces(primary))
+        wanted = set(self._references(primary).named_namespaces)
         if None not in scopes and not wanted <= scopes:
             self._warn_of_reference(primary, min(map(str, wanted - scopes)))
             wanted &= scopes
@@ -347,7 +363,7 @@ class SecondaryReader:
 
     def _selected(self, primary: Raw, candidates: Collection[Scope]) -> set[Scope]:
         """Return the candidates that a primary object's cross-namespace selectors include."""
-        selectors = [selector for selector in self._dependents.selectors(primary) if selector.query.namespace is None]
+        selectors = [selector for selector in self._references(primary).selectors if selector.query.namespace is None]
         return {scope for selector in selectors for scope in filter(selector.includes, candidates)}
 
     def _scopes(self, namespace: str | None) -> frozenset[Scope]:
@@ -442,7 +458,7 @@ class SecondaryReader:
             return True
         if response is None or not self._progress.scopes:
             return False
-        if write.verb == "delete" or not self._dependents.related(response):
+        if write.verb == "delete" or not self._relation.related(response):
             return self._may_have(write.namespace, metadata(response).get("name", write.name))
         if scope not in self._unwatched:
             self._unwatched.add(scope)
@@ -471,7 +487,7 @@ class SecondaryReader:
         if not self._settings.keep_managed_fields:
             kept["metadata"].pop("managedFields", None)
         if is_selected:
-            overlay.put(kept, self._dependents.lookup_keys(kept))
+            overlay.put(kept, self._relation.lookup_keys(kept))
         elif overlay.uids(*name_of(raw)):
             overlay.put(kept, ())  # hides the cached object, which has left the selector
 

@@ -1,5 +1,5 @@
 """
-Trigger and read the objects that a references function names or selects.
+Relate primary objects to the objects that a references function names or selects.
 
 A namespace selector is a second reference of the same primary object, to the Namespaces that it matches.
 """
@@ -7,15 +7,17 @@ A namespace selector is a second reference of the same primary object, to the Na
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Callable, Collection, Iterable, Iterator, Set
-from typing import Any, NamedTuple
+from collections.abc import Callable, Collection, Iterator
+from typing import NamedTuple
 
 from opkit._core.api.body import Raw, identity
-from opkit._core.api.names import dns_label_problems
-from opkit._runtime.cache.store import Change, ChangeType
+from opkit._core.api.resource import TrackedResource
+from opkit._runtime.cache.store import Change, ChangeType, Store
 from opkit._runtime.sources.label_index import Labeled, LabelQuery
 from opkit._runtime.sources.references import ChainedIndex, ReferenceIndex, names_among, selectors_among
-from opkit._runtime.sources.secondary import Dependents, Key, Lookup, Name, ResolvedSelector, name_of
+from opkit._runtime.sources.relations import Concerned, Relation
+from opkit._runtime.sources.resolved_references import ResolvedReferences, ResolvedSelector
+from opkit._runtime.sources.secondary import Key, Lookup, Name, name_of
 from opkit._runtime.sources.targets import SelectorTarget, Target
 from opkit.errors import NotSynced, PermanentError
 
@@ -32,63 +34,42 @@ class NamespaceSource(NamedTuple):
     """A function that returns the namespace selectors that match the cached Namespace with a name."""
 
 
-class _Resolved:
-    """Index the references of one primary object, so that a read by name need not go through all of them."""
-
-    def __init__(self, names: tuple[Name, ...], selectors: list[ResolvedSelector], *, is_invalid: bool) -> None:
-        self.names = names
-        self.selectors = selectors
-        self.is_invalid = is_invalid
-        self.is_checked = False
-        self.named_namespaces: Set[str | None] | None = None
-        self.by_name: dict[str, set[str | None]] = {}
-        for namespace, name in names:
-            self.by_name.setdefault(name, set()).add(namespace)
-
-    def names_for(self, lookup: Lookup | None) -> tuple[Name, ...]:
-        """Return the names that a lookup asks for, or without one all names."""
-        if lookup is None:
-            return self.names
-        namespaces = self.by_name.get(lookup.name, set())
-        if lookup.namespace is not None:
-            namespaces = namespaces & {lookup.namespace}
-        return tuple((namespace, lookup.name) for namespace in namespaces)
-
-    def includes(self, raw: Raw) -> bool:
-        """Return whether an object is named or selected."""
-        namespace, name = name_of(raw)
-        return namespace in self.by_name.get(name, ()) or any(selector.matches(raw) for selector in self.selectors)
-
-
 @dataclasses.dataclass(slots=True)
 class _Held:
     """Keep the references of a primary object during a handler call."""
 
     revision: Callable[[], object]
-    resolved: _Resolved | None = None
+    resolved: ResolvedReferences | None = None
     inputs: object = None
     """The body and the revision from which the references were resolved."""
 
 
-class Referenced(Dependents):
+class Referenced(Relation):
     """Relate the objects of one secondary resource to the primary objects that refer to them."""
 
     def __init__(
-        self, index: ReferenceIndex | ChainedIndex, namespaces: NamespaceSource | None = None, **options: Any
+        self,
+        resource: TrackedResource,
+        store: Store,
+        index: ReferenceIndex | ChainedIndex,
+        namespaces: NamespaceSource | None = None,
     ) -> None:
-        super().__init__(relate=self._referrers, **options)
-        self._references = index
+        super().__init__(resource, store, self._referrers)
+        self._index = index
         self._labels = index.labels
         self._namespaces = namespaces
         self._held: dict[str, _Held] = {}
 
     def hold(self, primary: Raw, revision: Callable[[], object]) -> None:
+        """Keep a primary object's references until `release`, and resolve them again only if `revision` changes."""
         self._held[identity(primary)] = _Held(revision)
 
     def release(self, uid: str) -> None:
+        """Undo `hold`."""
         self._held.pop(uid, None)
 
-    def _resolved(self, primary: Raw) -> _Resolved:
+    def references(self, primary: Raw) -> ResolvedReferences:
+        """Return what a primary object refers to."""
         held = self._held.get(identity(primary))
         if held is None:
             return self._resolve(primary)
@@ -98,37 +79,15 @@ class Referenced(Dependents):
             held.inputs = inputs
         return held.resolved
 
-    def _resolve(self, primary: Raw) -> _Resolved:
-        targets = self._references.targets(primary)
+    def _resolve(self, primary: Raw) -> ResolvedReferences:
+        targets = self._index.targets(primary)
         selectors = [
             ResolvedSelector(target.objects, self._selected_namespaces(primary, target))
             for target in selectors_among(targets)
         ]
-        is_invalid = isinstance(self._references, ReferenceIndex) and not self._references.is_readable(primary)
-        return _Resolved(names_among(targets), selectors, is_invalid=is_invalid)
-
-    def names(self, primary: Raw) -> tuple[Name, ...]:
-        return self._resolved(primary).names
-
-    def namespaces_of(self, primary: Raw, name: str) -> Collection[str | None]:
-        return self._resolved(primary).by_name.get(name, ())
-
-    def named_namespaces(self, primary: Raw) -> Set[str | None]:
-        resolved = self._resolved(primary)
-        if resolved.named_namespaces is None:
-            named = {namespace for namespace, _ in resolved.names}
-            if self.resource.namespaced:
-                named.update(selector.query.namespace for selector in resolved.selectors)
-                # The names come from a spec, so they may be invalid.
-                named = {namespace for namespace in named if namespace and not dns_label_problems(namespace)}
-            resolved.named_namespaces = named
-        return resolved.named_namespaces
-
-    def is_invalid_referrer(self, primary: Raw) -> bool:
-        return self._resolved(primary).is_invalid
-
-    def selectors(self, primary: Raw) -> list[ResolvedSelector]:
-        return self._resolved(primary).selectors
+        is_invalid = isinstance(self._index, ReferenceIndex) and not self._index.is_readable(primary)
+        are_namespaced = self.resource.current.namespaced
+        return ResolvedReferences(names_among(targets), selectors, is_invalid=is_invalid, are_namespaced=are_namespaced)
 
     def _selected_namespaces(self, primary: Raw, target: SelectorTarget) -> frozenset[str] | None:
         if target.namespaces is None or self._namespaces is None:
@@ -140,8 +99,9 @@ class Referenced(Dependents):
         return frozenset(name_of(raw)[1] for raw in candidates if target.namespaces.matches(Labeled.of(raw)))
 
     def check(self, primary: Raw) -> None:
-        if not (resolved := self._resolved(primary)).is_checked:
-            self._references.check(primary)
+        """Raise an exception if it is unknown which secondary objects belong to a primary object."""
+        if not (resolved := self.references(primary)).is_checked:
+            self._index.check(primary)
             if self._namespaces is not None:
                 self._namespaces.read(primary)
             resolved.is_checked = True
@@ -151,19 +111,15 @@ class Referenced(Dependents):
         return name_of(raw), _ANY
 
     def keys_of(self, primary: Raw, lookup: Lookup | None = None) -> tuple[Key, ...]:
-        resolved = self._resolved(primary)
+        resolved = self.references(primary)
         return (_ANY,) if resolved.selectors else resolved.names_for(lookup)
 
-    def narrow(self, found: list[Raw], primary: Raw) -> list[Raw]:
-        resolved = self._resolved(primary)
-        return list(filter(resolved.includes, found)) if resolved.selectors else found
-
     def cached(self, primary: Raw, lookup: Lookup | None = None) -> list[Raw]:
-        resolved = self._resolved(primary)
-        uids = [self._store.names().get(name, "") for name in resolved.names_for(lookup)]
+        resolved = self.references(primary)
+        uids = [self.store.names().get(name, "") for name in resolved.names_for(lookup)]
         for selector in resolved.selectors:
             uids += self._candidates(selector, lookup)
-        return [raw for uid in dict.fromkeys(uids) if (raw := self._store.get(uid)) is not None]
+        return [raw for uid in dict.fromkeys(uids) if (raw := self.store.get(uid)) is not None]
 
     def _candidates(self, selector: ResolvedSelector, lookup: Lookup | None) -> list[str]:
         """Return the UIDs of a selector's matches or, for a lookup, of the objects that `narrow` has to check."""
@@ -171,15 +127,14 @@ class Referenced(Dependents):
             return self._labels.uids(selector.query, selector.namespaces)
         limits = (self._namespaces_with(lookup), self._labels.namespaces(selector.query), selector.namespaces)
         namespaces = min((limit for limit in limits if limit is not None), key=len)
-        return [self._store.names().get((namespace, lookup.name), "") for namespace in namespaces]
+        return [self.store.names().get((namespace, lookup.name), "") for namespace in namespaces]
 
     def forget(self, uid: str) -> None:
-        super().forget(uid)
         self._labels.update(uid, None)
 
     def _referrers(self, raw: Raw) -> Iterator[Key]:
         for target in self._targets_for(raw):
-            yield from self._references.referrers(target)
+            yield from self._index.referrers(target)
 
     def _targets_for(self, raw: Raw) -> Iterator[Target]:
         """Yield the targets that would refer to an object."""
@@ -189,7 +144,7 @@ class Referenced(Dependents):
             by_namespace = self._namespaces.queries_of(namespace) if self._namespaces and namespace else []
             yield from (SelectorTarget(query, namespaces) for query in queries for namespaces in (None, *by_namespace))
 
-    def _index(self, change: Change) -> Iterable[tuple[Change, Collection[Key]]]:
+    def update(self, change: Change) -> Concerned:
         self._labels.update(change.uid, None if change.type is ChangeType.DELETED else change.body)
         after = dict.fromkeys(self.related(change.body))
         if change.old is None or Labeled.of(change.old) == Labeled.of(change.body):
@@ -206,28 +161,28 @@ class Referenced(Dependents):
             (left, [key for key in before if key not in after]),
         ]
 
-    def _has_same_primaries(self, raw: Raw, cached: Raw) -> bool:
+    def has_same_primaries(self, raw: Raw, cached: Raw) -> bool:
         return set(self._targets_for(raw)) == set(self._targets_for(cached))
 
-    def _indexed(self, name: Name) -> Collection[Key]:
-        cached = self._store.find(name[1], name[0], own_writes=False)
+    def primaries_of_cached(self, name: Name) -> Collection[Key]:
+        cached = self.store.find(name[1], name[0], own_writes=False)
         return () if cached is None else self.related(cached)
 
 
 class SelectedNamespaces(Referenced):
-    """Trigger the primary objects for which a Namespace starts or stops matching a namespace selector."""
+    """Find the primary objects for which a Namespace starts or stops matching a namespace selector."""
 
     def queries_of(self, name: str) -> list[LabelQuery]:
         """Return the namespace selectors that match the cached Namespace with a name."""
-        cached = self._store.find(name)
+        cached = self.store.find(name)
         return [] if cached is None else self._labels.queries_of(cached)
 
-    def _index(self, change: Change) -> Iterable[tuple[Change, Collection[Key]]]:
+    def update(self, change: Change) -> Concerned:
         if change.type is not ChangeType.UPDATED or change.old is None:
-            return super()._index(change)
+            return super().update(change)
         self._labels.update(change.uid, change.body)
         # By selector, because one of a primary object's other selectors may match both before and after.
         before = dict.fromkeys(self._targets_for(change.old))
         after = dict.fromkeys(self._targets_for(change.body))
         changed = [target for target in before | after if (target in before) != (target in after)]
-        return [(change, dict.fromkeys(key for target in changed for key in self._references.referrers(target)))]
+        return [(change, dict.fromkeys(key for target in changed for key in self._index.referrers(target)))]

@@ -9,7 +9,8 @@ from opkit._core.api.resource import Resource, TrackedResource
 from opkit._registry.plan.parts import Filters
 from opkit._runtime.cache.predicates import FilterEvaluator, PredicateChain
 from opkit._runtime.cache.store import Store
-from opkit._runtime.sources.secondary import Dependents
+from opkit._runtime.sources.dependents import Dependents
+from opkit._runtime.sources.relations import PrimaryIndex
 
 PRIMARY = ("example.com", "v1", "webs")
 W = ("example.com", "v1", "widgets")
@@ -397,12 +398,11 @@ def widgets(store, asked):
     """Return a Dependents whose scheduler appends its requests to `asked`."""
     scheduler = types.SimpleNamespace(full_name="c", name="c")
     scheduler.schedule_for_secondary = lambda uid, *source: asked.append((uid, 0.0, "SECONDARY"))
+    resource = TrackedResource(Resource("example.com", "v1", "widgets", kind="Widget"))
     return Dependents(
-        resource=TrackedResource(Resource("example.com", "v1", "widgets", kind="Widget")),
-        store=store,
+        PrimaryIndex(resource, store, lambda raw: [raw["owner"]] if raw["owner"] else []),
         scheduler=scheduler,
         on_filtered=asked.append,
-        relate=lambda raw: [raw["owner"]] if raw["owner"] else [],
         predicates=PredicateChain(
             FilterEvaluator("c", float),
             filters=Filters(),
@@ -426,13 +426,13 @@ def test_deleted_and_unrelated_secondaries_are_released():
 
     show("ADDED", "one", "1")
     show("ADDED", "two", "2")
-    assert len(dependents) == 2 and len(asked) == 2
+    assert len(dependents.relation) == 2 and len(asked) == 2
     show("DELETED", "one", "3")
     show("MODIFIED", "two", "4", owner=None)
-    assert len(dependents) == 0 and len(asked) == 4
+    assert len(dependents.relation) == 0 and len(asked) == 4
     show("MODIFIED", "two", "5", owner=None)
-    assert len(asked) == 4 and dependents.cached({"metadata": {"uid": "u"}}) == []
-    assert not dependents._uids
+    assert len(asked) == 4 and dependents.relation.cached({"metadata": {"uid": "u"}}) == []
+    assert not dependents.relation._uids
 
 
 @pytest.mark.rule("13.7")

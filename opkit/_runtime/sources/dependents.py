@@ -1,0 +1,163 @@
+"""
+Trigger reconciles of primary objects when their secondary objects change.
+
+A change triggers the primary objects of both its old and its new body, as a `Relation` finds them. Secondary resources
+have their own filters, and no default filters (see rule 2.18 in the specification).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable
+from typing import TYPE_CHECKING
+
+from opkit._core.api.body import Raw
+from opkit._core.api.resource import Resource
+from opkit._core.bounded_dict import BoundedDict
+from opkit._runtime.cache.predicates import PredicateChain
+from opkit._runtime.cache.store import EVENT_TYPES, Change, ChangeType, WrittenBy
+from opkit._runtime.observers.observer import FilteredEvent
+from opkit._runtime.scheduling.scheduler import Scheduler
+from opkit._runtime.sources.relations import Relation
+from opkit._runtime.sources.secondary import Key, Name, name_of
+
+if TYPE_CHECKING:
+    from opkit._registry.predicates.kopf_state import KopfState
+
+# The limit on objects that handlers have used but the watch has not delivered. Deleted ones stay until the next list.
+_MAX_TRACKED = 10_000
+
+
+class Dependents:
+    """Queue reconciles of one controller for the changes of one secondary resource."""
+
+    def __init__(
+        self,
+        relation: Relation,
+        *,
+        scheduler: Scheduler,
+        predicates: PredicateChain,
+        on_filtered: Callable[[FilteredEvent], None],
+        owner: str | None = None,
+        crosses_namespaces: bool = False,
+        is_local: Callable[[], bool] = lambda: False,
+        kopf_state: KopfState | None = None,
+    ) -> None:
+        """
+        Create the listener. If the relation follows owner references, `owner` is their kind. With `kopf_state`, updates
+        that change only hosted kopf's state are ignored.
+        """
+        self.relation = relation
+        self._store = relation.store
+        self._scheduler = scheduler
+        self._on_filtered = on_filtered
+        self._predicates = predicates
+        self.has_filters = predicates.has_user_filters
+        self._kopf_state = kopf_state
+        self.owner = owner
+        self.crosses_namespaces = crosses_namespaces
+        """Whether children may be in another namespace than their owner, and so have no owner reference."""
+        self.is_local = is_local
+        """A function that returns whether a mapper is known to relate only objects in the same namespace."""
+        self.changes = 0
+        """The number of changes to the cached objects so far."""
+        self._tracked: BoundedDict[Name, tuple[Key, ...]] = BoundedDict(_MAX_TRACKED)
+        """
+        The secondary objects that handlers have read or written but the watch has not delivered, each with its primary
+        objects.
+        """
+
+    @property
+    def resource(self) -> Resource:
+        """Return the secondary resource."""
+        return self.relation.resource.current
+
+    def adopt(self) -> None:
+        """
+        Index the secondary objects that are already cached, and trigger their primary objects, as if they had just been
+        added.
+        """
+        for uid in self._store:
+            if (raw := self._store.get(uid)) is not None:
+                self.on_change(Change(ChangeType.ADDED, uid, raw, is_initial=True))
+
+    def on_change(self, change: Change) -> None:
+        """Index a change of a secondary object, and queue reconciles of its primary objects."""
+        self.changes += 1
+        # Index before filtering, because a filtered-out change may still change the owner.
+        for seen_as, concerned in self.relation.update(change):
+            self._deliver(seen_as, concerned)
+
+    def _deliver(self, change: Change, concerned: Collection[Key]) -> None:
+        name = name_of(change.body)
+        # Keep tracking the object for the primaries that this event does not reach, such as a newer owner.
+        if (met := self._tracked.pop(name, None)) and (waiting := tuple(key for key in met if key not in concerned)):
+            self._tracked[name] = waiting
+        if not concerned:
+            return
+        result = self._predicates.evaluate(change)
+        # Skip the primary object whose own reconcile wrote this change, but not the others.
+        others = [key for key in concerned if not self._is_writer(key, change.written_by)]
+        by = result.by if not result.accepted else "write-echo" if not others else ""
+        if not by and self._is_kopf_update(change):
+            by = "kopf-state"
+        if by:
+            type_ = EVENT_TYPES[change.type]
+            self._on_filtered(FilteredEvent(type_, by, self._scheduler.name, self.resource, change.uid, change.body))
+            return
+        self._trigger(others, name, change)
+
+    def _is_kopf_update(self, change: Change) -> bool:
+        if self._kopf_state is None or change.type is not ChangeType.UPDATED or change.old is None:
+            return False
+        return self._kopf_state.is_only_change(change.body, change.old)
+
+    def _trigger(self, primaries: Iterable[Key], source: Name, change: Change | None) -> None:
+        for key in primaries:
+            if uid := key if isinstance(key, str) else self._scheduler.uid_of(key[1], key[0]):
+                self._scheduler.schedule_for_secondary(uid, self.resource.kind, *source, change)
+
+    def track(self, raw: Raw, is_late: bool) -> None:
+        """
+        Remember a secondary object that a handler has read or written, until the watch delivers it.
+
+        If the object is deleted while the watch is down, neither the cache nor the next list contains it, and only this
+        record reveals the deletion. `is_late` means that a list already ended during the handler's API call, so the
+        primary objects are reconciled at once.
+        """
+        namespace, name = name_of(raw)
+        cached = self._store.find(name, namespace, own_writes=False)
+        if cached is not None and self.relation.has_same_primaries(raw, cached):
+            return
+        # The deletion of a cached object reaches only the primaries in the index, which lags behind a change of owner.
+        indexed = set(self.relation.primaries_of_cached((namespace, name)))
+        keys = tuple(key for key in self.relation.related(raw) if key not in indexed)
+        if is_late:
+            self._trigger(keys, (namespace, name), None)
+        elif keys:
+            self._tracked[namespace, name] = keys
+
+    def end_list(self, namespace: str | None) -> None:
+        """
+        After a list, reconcile the primary objects of each secondary object that a handler has seen but the list lacks.
+
+        The secondary object was probably deleted. If it was instead created after the list began, this costs one extra
+        reconcile, at low priority.
+        """
+        for name in [name for name in self._tracked if namespace in (None, name[0])]:
+            self._trigger(self._tracked.pop(name), name, None)
+
+    def forget(self, uid: str) -> None:
+        """Remove a secondary object that was evicted from the cache from the index, without triggering a reconcile."""
+        self.changes += 1
+        self._predicates.forget(uid)
+        self.relation.forget(uid)
+
+    def _is_writer(self, key: Key, written_by: WrittenBy | None) -> bool:
+        """
+        Return whether a change of a secondary object was written by the reconcile of the primary object `key` itself.
+        """
+        if written_by is None or written_by[0] != self._scheduler.full_name:
+            return False
+        if isinstance(key, str):
+            return key == written_by[1]
+        return self._scheduler.uid_of(key[1], key[0]) == written_by[1]
