@@ -138,17 +138,24 @@ class Replacement:
             if error.status == 422 and error.message in self.rejection.message:
                 raise self._refusal("the manifest is invalid for a new object too")
             raise self._refusal(f"a dry run of its creation has failed: {error}")
-        if self.resource.kind_key in _BINDINGS and rules.binds(live, await self._own_user()):
+        if self.resource.kind_key in _BINDINGS:
+            await self._check_binding(live)
+
+    async def _check_binding(self, live: Raw) -> None:
+        """Raise `ApiError` if a role binding applies to the operator, or warn if the server can't tell."""
+        if (user := await self._own_user()) is None:
+            self.executor.state.reports.may_bind_operator(live)
+        elif rules.binds(live, user):
             raise self._refusal("it applies to the operator itself, which might then lack the permission to create it")
 
-    async def _own_user(self) -> Raw:
-        """Return the operator's user name and groups, or nothing before Kubernetes 1.28. Raises `ApiError`."""
+    async def _own_user(self) -> Raw | None:
+        """Return the operator's user name and groups, or `None` before Kubernetes 1.28. Raises `ApiError`."""
         review = {"apiVersion": _REVIEWS.api_version, "kind": _REVIEWS.kind}
         request = functools.partial(self.executor.server.create, _REVIEWS, review, None)
         try:
             return dict((await self.executor.writer.cancellable(request))["status"]["userInfo"])
         except NotFound:
-            return {}
+            return None
 
     async def _adopted(self, live: Raw) -> Raw:
         """Adopt an orphaned or restored child, as its update would have done, and return it."""

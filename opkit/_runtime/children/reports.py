@@ -169,6 +169,14 @@ class Reports:
         """Warn about a child in `opkit.recreate` that stays outdated, because its owner's deletion orphans it."""
         self._warn(live, f"is orphaned, so it is not recreated, although {_rejected_fields(rejection)} has changed.")
 
+    def may_bind_operator(self, live: Raw) -> None:
+        """Warn before a role binding is recreated, if the API server can't name the operator's user."""
+        self._warn(
+            live,
+            "is about to be recreated, and only Kubernetes 1.28 or newer can tell whether it applies to the operator "
+            "itself. If the operator then lacks the permission to create it, apply it with kubectl.",
+        )
+
     def ignores_helm_policy(self, live: Raw, owner: Raw) -> None:
         """Warn about a child that Helm would keep, but opkit does not."""
         self._warn(

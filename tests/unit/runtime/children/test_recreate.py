@@ -98,6 +98,13 @@ def test_a_child_stays_if_its_replacement_could_fail_or_lose_data(scene, old, ne
     assert reason in scene.error() and not scene.deletions() and not scene.replacements()
 
 
+def test_a_binding_that_may_be_the_operators_own_gets_a_warning(scene, caplog):
+    scene.start(opkit.recreate(binding("admin")))
+    assert "applies to the operator itself" not in caplog.text
+    scene.change(opkit.recreate(binding("view")))
+    assert caplog.text.count("applies to the operator itself") == len(scene.replacements()) == 1
+
+
 def test_a_demoted_group_and_a_removed_one_lose_their_roles(scene):
     op = scene.start(binding("admin"), named(binding("edit"), "leavers"))
     scene.change(binding("view"))
