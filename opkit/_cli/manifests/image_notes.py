@@ -12,6 +12,8 @@ from opkit import _kopf_version as kopf_version
 from opkit._aliases.commands import names_legacy_release
 from opkit._cli.manifests.image import BuildContext, uses_kubernetes_models
 from opkit._cli.manifests.installation import Certificates, Installation
+from opkit._cli.manifests.lock_files import locked_packages
+from opkit._cli.manifests.opkit_source import VENDOR
 from opkit._cli.manifests.python_version import DEFAULT, PythonRequirements
 from opkit._cli.manifests.requirements import (
     POETRY_LOCK,
@@ -27,6 +29,7 @@ from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.printing import short_path
 from opkit.errors import OpkitError
 
+_GENERATED = "# Created by opkit generate"
 _KUBERNETES_CLIENT = re.compile(r"(?<![\w./-])kubernetes(?![\w./-])")
 _WEBHOOKS_EXTRA = re.compile(r"\[(?:[\w\s-]+,)*\s*webhooks\s*[,\]]|\bcryptography\b")
 
@@ -72,15 +75,46 @@ def outside_dependency_notes(source: BuildContext) -> Iterator[str]:
 
 
 def unused_lock_notes(project: Path) -> Iterator[str]:
-    """Yield a line if a Dockerfile that was generated earlier does not read the project's lock file."""
+    """Yield a line if a Dockerfile that was generated earlier ignores the project's lock file, or can't install it."""
     file = dependency_file(project)
     text = read_optional(project / "Dockerfile")
-    is_generated = text.startswith("# Created by opkit generate")
-    if file and file.name in (UV_LOCK, POETRY_LOCK) and is_generated and not re.search(rf"\b{file.stem}\b", text):
-        yield (
-            f"the Dockerfile ignores {file.name}, so the image may have other versions than your tests; replace it "
-            "with `opkit generate dockerfile --force`"
-        )
+    if file is None or file.name not in (UV_LOCK, POETRY_LOCK) or not text.startswith(_GENERATED):
+        return
+    fix = "replace it with `opkit generate dockerfile --force`"
+    if not re.search(rf"\b{file.stem}\b", text):
+        yield f"the Dockerfile ignores {file.name}, so the image may have other versions than your tests; {fix}"
+    elif file.name == POETRY_LOCK and (paths := _files_that_poetry_lacks(file, text)):
+        yield f"the Dockerfile runs Poetry before it has copied {', '.join(paths)}, which {file.name} names; {fix}"
+
+
+def _files_that_poetry_lacks(lock: Path, dockerfile: str) -> list[str]:
+    """Return the locked wheels and archives that a generated Dockerfile does not copy before its first installation."""
+    before, command, _ = dockerfile.partition('"poetry", "install"')
+    copied = [Path(source) for source in re.findall(r'^COPY \[?"?([^\s"]+)', before, re.MULTILINE)]
+    files = [package.location for package in locked_packages(lock) if package.kind == "file" and package.is_main]
+    missing = [file for file in files if file not in before and not any(map(Path(file).is_relative_to, copied))]
+    return missing if command else []
+
+
+def absolute_wheel_notes(project: Path) -> Iterator[str]:
+    """Yield a line if pyproject.toml names the project's wheel of opkit by its absolute path, as `poetry add` does."""
+    for wheel in sorted((project / VENDOR).glob("opkit_k8s-*.whl")):
+        if wheel.resolve().as_uri() in read_optional(project / PROJECT):
+            yield (
+                f"{PROJECT} has the absolute path of opkit's wheel, which other checkouts lack; remove `@ file://...` "
+                f'there, add opkit-k8s = {{ path = "{VENDOR}/{wheel.name}" }} to [tool.poetry.dependencies] or '
+                "[tool.uv.sources], and lock again"
+            )
+
+
+def leftover_notes(source: BuildContext) -> Iterator[str]:
+    """Yield a line if files that were generated for an earlier build context are still beside the handlers."""
+    folder = source.folder / source.subdirectory
+    if not source.subdirectory or not (source.folder / "Dockerfile").is_file():
+        return
+    if read_optional(folder / "Dockerfile").startswith(_GENERATED):
+        names = [f"{source.subdirectory}/{name}" for name in ("Dockerfile", VENDOR) if (folder / name).exists()]
+        yield f"this build context does not use {' and '.join(names)}; unless another image needs that, delete it"
 
 
 def kopf_pin_notes(source: BuildContext, kept: Path | None) -> Iterator[str]:

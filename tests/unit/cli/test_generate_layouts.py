@@ -1,5 +1,7 @@
 """Test what `opkit generate` makes of an existing project's files. tests/e2e/test_image.py follows the Dockerfiles."""
 
+from pathlib import Path
+
 import pytest
 
 from tests.support.project_layouts import (
@@ -165,6 +167,28 @@ def test_what_the_image_would_miss_is_reported(generate, files, note):
 @pytest.mark.full(keep=2)
 def test_a_project_that_is_installed_as_declared_gets_no_note(generate, files):
     assert "#" not in generate(files).stderr
+
+
+def test_a_dockerfile_from_before_the_wheel_was_locked_is_reported(generate):
+    earlier = generate(poetry_lock("six")).stdout
+    locked = poetry_lock("opkit-k8s", rest=IN_PROJECT)
+    result = generate({**locked, "Dockerfile": earlier})
+    assert f"runs Poetry before it has copied {WHEEL}" in result.stderr
+    assert "runs Poetry" not in generate({"Dockerfile": result.stdout}).stderr
+    assert "runs Poetry" not in generate({"Dockerfile": earlier.replace("pyproject.toml poetry.lock", ".")}).stderr
+
+
+def test_an_absolute_path_to_the_vendored_wheel_is_reported(generate):
+    assert "absolute path" not in generate({"pyproject.toml": PROJECT}).stderr
+    project = PROJECT.replace("Some_Client>=1", f"opkit-k8s @ {Path(WHEEL).resolve().as_uri()}")
+    assert f'add opkit-k8s = {{ path = "{WHEEL}" }}' in generate({"pyproject.toml": project}).stderr
+
+
+def test_the_files_of_an_earlier_build_context_are_reported(write, opkit_command):
+    write({f"src/{name}": text for name, text in MODULES.items()} | {"pyproject.toml": SETUPTOOLS + PROJECT})
+    assert "does not use" not in opkit_command("generate", "dockerfile", "src").stderr
+    notes = opkit_command("generate", "dockerfile", "src", "--build-context=.").stderr
+    assert "does not use src/Dockerfile and src/_vendor" in notes
 
 
 def test_a_build_context_above_the_handlers_ships_the_whole_project(generate, opkit_command):

@@ -9,7 +9,12 @@ from pathlib import Path
 from opkit._cli.failure import Failure
 from opkit._cli.manifests import dockerignore, folder, ignore_rules, python_version
 from opkit._cli.manifests.image import BuildContext, Image
-from opkit._cli.manifests.image_notes import file_with_legacy_opkit, unused_lock_notes
+from opkit._cli.manifests.image_notes import (
+    absolute_wheel_notes,
+    file_with_legacy_opkit,
+    leftover_notes,
+    unused_lock_notes,
+)
 from opkit._cli.manifests.installation import Installation
 from opkit._cli.manifests.opkit_source import OpkitSource
 from opkit._cli.output import write, write_lines
@@ -101,6 +106,8 @@ def review_image(source: BuildContext) -> None:
     notes = [
         *python_version.base_image_notes(source.folder),
         *unused_lock_notes(source.folder),
+        *absolute_wheel_notes(source.folder),
+        *leftover_notes(source),
         *dockerignore.exposure_notes(source.folder),
         *dockerignore.subdirectory_notes(source.folder, source.subdirectory),
         *dockerignore.lookalike_notes(source.folder),
