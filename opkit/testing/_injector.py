@@ -319,9 +319,9 @@ class FakeEventInjector(Harness):
         lines = describe_work(self._current, self._recorder.calls, self._now())
         if lines and not self._is_busy(PERIODIC):
             lines.append(REQUEUE_HINT)
-        return f"the operator did not become idle within {within:g} s of virtual time:\n  " + "\n  ".join(
-            lines or ["a watch is disconnected, silent or not synced"]
-        )
+        if not lines and self._current.error() is None:  # otherwise, a hint names that error
+            lines.append("a watch is disconnected, silent or not synced")
+        return "\n  ".join([f"the operator did not become idle within {within:g} s of virtual time:", *lines])
 
     def scheduled(self, ref: Reference | None = None) -> Sequence[Scheduled]:
         """Return the queued reconciles, earliest first, optionally only those of one object."""

@@ -63,6 +63,8 @@ def problem_of(error: BaseException, imported: str) -> Problem:
     what = old_model_problem(error) or what
     if isinstance(error, ImportError) and "relative import" in str(error):
         what += "; to load a module of a package, name it with -m, as in `-m package.handlers`"
+    if isinstance(error, ModuleNotFoundError) and error.name == "pydantic":
+        what += " (opkit's extra `models` installs it)"
     if isinstance(error, SystemExit):
         what = f"calls sys.exit({'' if error.code is None else repr(error.code)}) while it is imported"
     what = redact(what, error)

@@ -205,6 +205,13 @@ def test_relative_import_in_a_file_suggests_the_module_option(opkit_command, wri
     assert result.exit_code == 1 and "name it with -m, as in `-m package.handlers`" in result.stdout + result.stderr
 
 
+def test_a_missing_pydantic_names_the_extra(opkit_command, write, monkeypatch):
+    monkeypatch.setitem(sys.modules, "pydantic", None)
+    write(handlers="import pydantic")
+    result = opkit_command("check", "handlers.py")
+    assert result.exit_code == 1 and "opkit's extra `models` installs it" in result.stdout + result.stderr
+
+
 PACKAGE = {"shop/__init__.py": "TAX = 1", "shop/prices.py": "from shop import TAX\nAPPLE = 3 + TAX"}
 
 

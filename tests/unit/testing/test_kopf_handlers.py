@@ -446,6 +446,14 @@ def test_a_failed_startup_handler_is_raised(start):
         op.drain()
 
 
+def test_settling_after_a_failed_startup_blames_no_watch(start):
+    op, _ = start(LIFECYCLE, '@kopf.on.startup()\ndef startup(**_): raise kopf.PermanentError("no database")\n')
+    with pytest.raises(NotSettled, match=r"virtual time:\n  the operator has exited: .*no database"):
+        op.settle()
+    with pytest.raises(StartupError):
+        op.close()
+
+
 def test_peering_is_ignored(start):
     op, a = start(LIFECYCLE, PEERING)
     op.settle()
