@@ -112,6 +112,7 @@ def test_deleting_the_original_deletes_the_copies(op, original):
 
 
 def test_an_orphan_deletion_keeps_the_copies(op, original):
+    op.checkpoint()  # an operator that is behind has made no copies to keep
     op.delete(original, propagation="orphan")
     op.settle()
     assert not op.exists(original)
