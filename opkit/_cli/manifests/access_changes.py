@@ -35,12 +35,23 @@ def notes(target: Path, files: Mapping[str, str], stale: list[Path], installatio
             previous = _objects(text, name)
             yield from option_changes.dropped(installation.with_options(_options_of(previous)), installation)
             yield from _removed_objects(name, previous, files)
-    for name in (RBAC, MONITORING):
-        text = folder.read(target / name) or ""
-        if name in files and ":metrics-reader" in text and not installation.reviews_metrics_tokens:
-            with contextlib.suppress(*MALFORMED):
-                yield from _removed_objects(name, _objects(text, name), files)
+    yield from _removed_roles(folder.read(target / RBAC) or "", files, installation)
+    text = folder.read(target / MONITORING) or ""
+    if MONITORING in files and ":metrics-reader" in text and not installation.reviews_metrics_tokens:
+        with contextlib.suppress(*MALFORMED):
+            yield from _removed_objects(MONITORING, _objects(text, MONITORING), files)
     yield from _removed_pod_security(folder.read(target / NAMESPACE) or "", files.get(NAMESPACE, ""))
+
+
+def _removed_roles(old_text: str, files: Mapping[str, str], installation: Installation) -> Iterator[str]:
+    """Yield a line for each role and binding that the operator has lost, as when it watches fewer namespaces."""
+    if RBAC not in files or not old_text.startswith(MARK):
+        return
+    with contextlib.suppress(*MALFORMED):
+        previous = _objects(old_text, RBAC)
+        account = f"serviceaccount {installation.account_name} -n {installation.namespace}"
+        if account in map(_for_kubectl, previous):  # a move has its own note
+            yield from _removed_objects(RBAC, previous, files)
 
 
 def _removed_pod_security(old_text: str, new_text: str) -> Iterator[str]:

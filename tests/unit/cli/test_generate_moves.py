@@ -1,5 +1,7 @@
 """Test that `opkit generate` says how to remove the installation under an operator's earlier name or namespace."""
 
+import re
+
 import pytest
 
 from tests.unit.cli.test_generate import HANDLERS
@@ -72,3 +74,16 @@ def test_the_new_installations_objects_are_not_deleted(generate):
     assert "serviceaccount/old" in deleted(generate("rbac --name=new"))
     objects = deleted(generate("--name=new"))
     assert "deployment.apps/old" in objects and "serviceaccount/new" not in objects
+
+
+def test_watching_fewer_namespaces_names_the_roles_that_stay(write, opkit_command):
+    write(handlers='import opkit\n@opkit.reconcile("v1", "configmaps")\ndef reconcile(): ...\n')
+
+    def deletions(*words):
+        notes = opkit_command("generate", "--name=shop", "--out=config", *words).stderr
+        return re.findall(r"stays in effect until you run: kubectl delete (.*)", notes)
+
+    assert deletions() == deletions() == []
+    assert deletions("--watch-namespace=a,b") == ["clusterrole shop", "clusterrolebinding shop"]
+    assert deletions("--watch-namespace=a") == ["role shop -n b", "rolebinding shop -n b"]
+    assert deletions("--watch-namespace=a", "--operator-namespace=ops") == []  # the note on the move has them
