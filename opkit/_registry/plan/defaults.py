@@ -40,7 +40,7 @@ def defaults_lines(defaults: Defaults) -> Iterator[str]:
         "a finalizer waits for the garbage collector": "300 s" if defaults.limits_collector_wait else "until it ends",
         "typed filters and unions": "dicts with attributes" if defaults.annotated_bodies_are_dicts else "models",
         "a class whose kind may be another project's": "reported" if defaults.generates_doubtful_crds else "rejected",
-        "the fault search": "guesses from words" if defaults.search_reads_words else "reads no words",
+        "the fault search": "guesses from words" if defaults.search_reads_words else "does not guess",
         "an unused path in a test's ignore": "reported" if defaults.allows_unused_ignore else "rejected",
         "check_schema follows schedules": "always" if defaults.schema_check_follows_schedules else "after a finding",
     }
