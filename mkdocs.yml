@@ -72,6 +72,7 @@ nav:
       - docs/guarantees.md
       - docs/index.md
   - Guides:
+      - docs/guides/existing-projects.md
       - docs/guides/handlers.md
       - docs/guides/children.md
       - docs/guides/charts.md

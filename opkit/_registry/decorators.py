@@ -361,7 +361,8 @@ def startup(*, registry: Registry | None = None) -> Callable[[F], F]:
     """
     Register a handler that is called once at startup, before any object is reconciled.
 
-    The handler may change `settings`, which are frozen afterwards.
+    The handler may change `settings`, which are frozen afterwards, and put clients into `memo`. It may be async.
+    A `TemporaryError` is retried, and any other exception ends the operator.
 
     - `registry`: the registry to use.
 
