@@ -50,8 +50,10 @@ def _removed_roles(old_text: str, files: Mapping[str, str], installation: Instal
     with contextlib.suppress(*MALFORMED):
         previous = _objects(old_text, RBAC)
         account = f"serviceaccount {installation.account_name} -n {installation.namespace}"
-        if account in map(_for_kubectl, previous):  # a move has its own note
-            yield from _removed_objects(RBAC, previous, files)
+        has_moved = account not in map(_for_kubectl, previous)  # that has its own note
+        if not has_moved and (deletions := list(_removed_objects(RBAC, previous, files))):
+            yield "before the following deletions, roll out a Deployment that was generated with the same options"
+            yield from deletions
 
 
 def _removed_pod_security(old_text: str, new_text: str) -> Iterator[str]:

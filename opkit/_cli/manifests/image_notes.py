@@ -12,8 +12,8 @@ from opkit import _kopf_version as kopf_version
 from opkit._aliases.commands import names_legacy_release
 from opkit._cli.manifests.image import BuildContext, uses_kubernetes_models
 from opkit._cli.manifests.installation import Certificates, Installation
-from opkit._cli.manifests.lock_files import locked_packages
 from opkit._cli.manifests.opkit_source import VENDOR
+from opkit._cli.manifests.project_layout import Project
 from opkit._cli.manifests.python_version import DEFAULT, PythonRequirements
 from opkit._cli.manifests.requirements import (
     POETRY_LOCK,
@@ -83,38 +83,46 @@ def unused_lock_notes(project: Path) -> Iterator[str]:
     fix = "replace it with `opkit generate dockerfile --force`"
     if not re.search(rf"\b{file.stem}\b", text):
         yield f"the Dockerfile ignores {file.name}, so the image may have other versions than your tests; {fix}"
-    elif file.name == POETRY_LOCK and (paths := _files_that_poetry_lacks(file, text)):
+    elif file.name == POETRY_LOCK and (paths := _files_that_poetry_lacks(Project(project), text)):
         yield f"the Dockerfile runs Poetry before it has copied {', '.join(paths)}, which {file.name} names; {fix}"
 
 
-def _files_that_poetry_lacks(lock: Path, dockerfile: str) -> list[str]:
+def _files_that_poetry_lacks(project: Project, dockerfile: str) -> list[str]:
     """Return the locked wheels and archives that a generated Dockerfile does not copy before its first installation."""
     before, command, _ = dockerfile.partition('"poetry", "install"')
     copied = [Path(source) for source in re.findall(r'^COPY \[?"?([^\s"]+)', before, re.MULTILINE)]
-    files = [package.location for package in locked_packages(lock) if package.kind == "file" and package.is_main]
+    packages = [package for package in project.locked if package.kind == "file" and package.is_main]
+    files = [package.location for package in packages if project.can_read(package)]  # the others have their own note
     missing = [file for file in files if file not in before and not any(map(Path(file).is_relative_to, copied))]
     return missing if command else []
 
 
 def absolute_wheel_notes(project: Path) -> Iterator[str]:
-    """Yield a line if pyproject.toml names the project's wheel of opkit by its absolute path, as `poetry add` does."""
-    for wheel in sorted((project / VENDOR).glob("opkit_k8s-*.whl")):
+    """Yield a line if a Poetry project names its wheel of opkit by the absolute path, as `poetry add` does."""
+    for wheel in _wheels_in(project) if (project / POETRY_LOCK).is_file() else ():
         if wheel.resolve().as_uri() in read_optional(project / PROJECT):
             yield (
                 f"{PROJECT} has the absolute path of opkit's wheel, which other checkouts lack; remove `@ file://...` "
-                f'there, add opkit-k8s = {{ path = "{VENDOR}/{wheel.name}" }} to [tool.poetry.dependencies] or '
-                "[tool.uv.sources], and lock again"
+                f'there, add opkit-k8s = {{ path = "{VENDOR}/{wheel.name}" }} to [tool.poetry.dependencies], and lock '
+                "again"
             )
 
 
 def leftover_notes(source: BuildContext) -> Iterator[str]:
-    """Yield a line if files that were generated for an earlier build context are still beside the handlers."""
-    folder = source.folder / source.subdirectory
-    if not source.subdirectory or not (source.folder / "Dockerfile").is_file():
+    """Yield a line if the files of an earlier build context are still beside the handlers."""
+    earlier = source.folder / source.subdirectory
+    dockerfiles = [read_optional(folder / "Dockerfile") for folder in (source.folder, earlier)]
+    if not source.subdirectory or not all(text.startswith(_GENERATED) for text in dockerfiles):
         return
-    if read_optional(folder / "Dockerfile").startswith(_GENERATED):
-        names = [f"{source.subdirectory}/{name}" for name in ("Dockerfile", VENDOR) if (folder / name).exists()]
-        yield f"this build context does not use {' and '.join(names)}; unless another image needs that, delete it"
+    names = (PROJECT, REQUIREMENTS, UV_LOCK, POETRY_LOCK)
+    mentions = dockerfiles[0] + "".join(read_optional(source.folder / name) for name in names)
+    wheels = [wheel.relative_to(source.folder).as_posix() for wheel in _wheels_in(earlier)]
+    unused = [f"{source.subdirectory}/Dockerfile", *(wheel for wheel in wheels if wheel not in mentions)]
+    yield f"the Dockerfile of this build context replaces {' and '.join(unused)}; delete what no other image needs"
+
+
+def _wheels_in(project: Path) -> list[Path]:
+    return sorted((project / VENDOR).glob("opkit_k8s-*.whl"))
 
 
 def kopf_pin_notes(source: BuildContext, kept: Path | None) -> Iterator[str]:

@@ -26,7 +26,7 @@ _IMMUTABLE = field_sets.path_of("immutable")
 
 
 class Collisions:
-    """Compare a manifest that the server has rejected with the stored object, and find the colliding fields."""
+    """Compare a manifest that the server has rejected with the stored object."""
 
     def __init__(self, live: Raw, manifest: Raw, manager: str) -> None:
         self._live = live

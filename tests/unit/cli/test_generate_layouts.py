@@ -176,19 +176,25 @@ def test_a_dockerfile_from_before_the_wheel_was_locked_is_reported(generate):
     assert f"runs Poetry before it has copied {WHEEL}" in result.stderr
     assert "runs Poetry" not in generate({"Dockerfile": result.stdout}).stderr
     assert "runs Poetry" not in generate({"Dockerfile": earlier.replace("pyproject.toml poetry.lock", ".")}).stderr
+    outside = poetry_lock("lib", rest='source = {type = "file", url = "../lib-1-py3-none-any.whl"}')
+    assert "runs Poetry" not in generate({**outside, "Dockerfile": earlier}).stderr
 
 
 def test_an_absolute_path_to_the_vendored_wheel_is_reported(generate):
     assert "absolute path" not in generate({"pyproject.toml": PROJECT}).stderr
     project = PROJECT.replace("Some_Client>=1", f"opkit-k8s @ {Path(WHEEL).resolve().as_uri()}")
-    assert f'add opkit-k8s = {{ path = "{WHEEL}" }}' in generate({"pyproject.toml": project}).stderr
+    assert "absolute path" not in generate({"pyproject.toml": project}).stderr  # pip has no other syntax
+    assert f'add opkit-k8s = {{ path = "{WHEEL}" }}' in generate({"poetry.lock": ""}).stderr
 
 
 def test_the_files_of_an_earlier_build_context_are_reported(write, opkit_command):
     write({f"src/{name}": text for name, text in MODULES.items()} | {"pyproject.toml": SETUPTOOLS + PROJECT})
-    assert "does not use" not in opkit_command("generate", "dockerfile", "src").stderr
+    assert "replaces src" not in opkit_command("generate", "dockerfile", "src").stderr
     notes = opkit_command("generate", "dockerfile", "src", "--build-context=.").stderr
-    assert "does not use src/Dockerfile and src/_vendor" in notes
+    assert f"replaces src/Dockerfile and src/{WHEEL};" in notes
+    write({"requirements.txt": f"./src/{WHEEL}"})
+    notes = opkit_command("generate", "dockerfile", "src", "--build-context=.", "--force").stderr
+    assert "replaces src/Dockerfile;" in notes
 
 
 def test_a_build_context_above_the_handlers_ships_the_whole_project(generate, opkit_command):

@@ -81,7 +81,7 @@ def test_watching_fewer_namespaces_names_the_roles_that_stay(write, opkit_comman
 
     def deletions(*words):
         notes = opkit_command("generate", "--name=shop", "--out=config", *words).stderr
-        return re.findall(r"stays in effect until you run: kubectl delete (.*)", notes)
+        return re.findall(r"kubectl delete (\w.*)", notes.partition("before the following deletions, roll out")[2])
 
     assert deletions() == deletions() == []
     assert deletions("--watch-namespace=a,b") == ["clusterrole shop", "clusterrolebinding shop"]
