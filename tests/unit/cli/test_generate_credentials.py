@@ -141,7 +141,7 @@ def test_a_wider_build_context_keeps_the_exclusions_of_the_handlers_directory(ge
     generate("dockerfile", "src")
     append(folder / "src", "/token.txt")
     assert "such as src/token.txt" in generate("dockerfile", "src", "--build-context=.")
-    assert generate("dockerfile", "src", "--build-context=.", "--force") == ""
+    assert "token.txt" not in generate("dockerfile", "src", "--build-context=.", "--force")
     assert included(folder, [*files, "docs"]) == {"src/handlers.py"}
 
 

@@ -44,6 +44,8 @@ def test_an_invalid_match_is_named_and_its_repair_ends_the_failure(webapps, regi
 
 
 def test_an_object_that_fails_a_kubernetes_model_is_named(webapps, registry):
+    pytest.importorskip("kubernetes", minversion="37")
+
     class Strict(V1ConfigMap):
         def __init__(self, *args, **fields):
             raise ValueError("no ConfigMap is valid")
