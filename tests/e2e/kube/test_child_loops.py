@@ -28,13 +28,14 @@ def test_loop_is_reported_with_its_field(api, things, running, caplog, cause):
         await cluster.sync([child])
 
     path = f"/apis/apps/v1/namespaces/{things.namespace}/deployments/web"
+    scale = f"{path}/scale" if api.minor >= 22 else path  # older servers record no manager for that subresource
     with running(registry) as operator:
         things.create("a", {})
         operator.quiet()
         for number in range(1, 16):
             generation = api.get(path).ok()["metadata"]["generation"]
             if cause == "fight":
-                changed = api.patch(f"{path}/scale", {"spec": {"replicas": 5}}, fieldManager="autoscaler")
+                changed = api.patch(scale, {"spec": {"replicas": 5}}, fieldManager="autoscaler")
                 generation += 1
             else:
                 changed = api.patch(f"{path}/status", {"status": {"collisionCount": number}})

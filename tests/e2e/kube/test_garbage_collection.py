@@ -170,7 +170,9 @@ def test_kept_children_survive_kubectl_prune_and_their_paused_owner(site, regist
     with Running(registry, server.kubeconfig, None, [namespace]):
         eventually(lambda: len(children()) == 5)
         before = children()
-        kubectl("apply", "--prune", "-l", f"team={namespace}", "-f", "-", body=thing)
+        # kubectl's default list has a version of CronJob that Kubernetes 1.20 lacks.
+        pruning = ("--prune", "--prune-allowlist=core/v1/ConfigMap", "-l", f"team={namespace}")
+        kubectl("apply", *pruning, "-f", "-", body=thing)
         del before["a"]
         assert children() == before
         things.patch("a", {"spec": {"pause": True}})
