@@ -28,7 +28,8 @@ def test_loop_is_reported_with_its_field(api, things, running, caplog, cause):
         await cluster.sync([child])
 
     path = f"/apis/apps/v1/namespaces/{things.namespace}/deployments/web"
-    scale = f"{path}/scale" if api.minor >= 22 else path  # older servers record no manager for that subresource
+    minor = int(api.get("/version").ok()["gitVersion"].split(".")[1])
+    scale = f"{path}/scale" if minor >= 22 else path  # older servers record no manager for that subresource
     with running(registry) as operator:
         things.create("a", {})
         operator.quiet()
