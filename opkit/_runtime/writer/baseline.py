@@ -84,10 +84,14 @@ class Baseline:
     checked: Raw | None = None
     """The last state of the object for which `check` has failed."""
     _replacements: dict[Path, _Replacement] = dataclasses.field(default_factory=dict)
+    _replaced: Collection[Path] = ()
+    """The lists whose replacement is stored. Sending the handler's own list afterward would undo that."""
 
     def prepare(self, patch: Raw) -> Raw:
-        """Return a handler's patch as JSON, and move its resource version to `version`."""
+        """Return a handler's patch as JSON without the replaced lists, and move its resource version to `version`."""
         parts: Raw = as_json(patch, nulls=True)
+        if self._replaced:
+            parts = without(parts, self._replaced)
         if isinstance(parts.get("metadata"), dict) and (version := parts["metadata"].pop("resourceVersion", None)):
             self.version = self.version or version
         # Merely reading `patch.status` leaves an empty map. None removes the field, and is sent.
@@ -108,6 +112,9 @@ class Baseline:
     def note_stored(self, patch: Any, response: Raw) -> None:
         """Record a stored part of the patch, so that it does not count as another client's change."""
         self.own_writes = [*self.own_writes, (patch, response)]
+        for path, replacement in self._replacements.items():
+            if same(value_at(patch, path), replacement.items):
+                self._replaced = {*self._replaced, path}
         if self.version is not None:
             self.version = metadata(response).get("resourceVersion")
 

@@ -472,3 +472,25 @@ def test_a_client_that_writes_only_during_calls_loses_nothing(
     shop = op.add(APPS, "shop")
     op.advance(600)
     assert sorted(op.get(shop).status["parents"]) == ["ours", *theirs]
+
+
+def test_a_combined_list_is_not_sent_again_with_the_rest_of_its_patch(event_injector, registry, any_defaults):
+    @opkit.reconcile(APPS, registry=registry)
+    async def reconcile(spec, patch):
+        await asyncio.sleep(2)
+        if "ours" not in spec["items"]:
+            patch.spec["items"] = [*spec["items"], "ours"]
+            patch.status["calls"] = len(op.calls())
+
+    op = event_injector(registry)
+    app = op.add(APPS, "shop", spec={"items": [0]})
+    for beat in range(1, 5):
+        op.advance(1)
+        op.modify(app, {"spec": {"items": [beat]}})
+        op.advance(1.1)
+    op.advance(1)
+    op.modify(app, {"spec": {"items": ["last"]}})
+    op.fail("patch_status", APPS).times(3, status=503)
+    op.settle()
+    assert op.get(app).spec["items"] == ["last", "ours"]
+    assert op.get(app).status["calls"] == 5
