@@ -37,7 +37,17 @@ OPAQUE = {
     "streams",
 }
 # Exported for annotations: users never create these, so only their documented members are recorded.
-ONLY_RETURNED = {"CreateOnly", "Handle", "Lease", "Replica", "RequestFailure", "Retained", "Select", "WatchFailure"}
+ONLY_RETURNED = {
+    "CreateOnly",
+    "Handle",
+    "Lease",
+    "Recreated",
+    "Replica",
+    "RequestFailure",
+    "Retained",
+    "Select",
+    "WatchFailure",
+}
 MACHINE_DEPENDENT = {"settings.parallel.limit"}
 
 
