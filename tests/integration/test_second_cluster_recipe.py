@@ -15,6 +15,15 @@ from tests.support.transcripts import File, steps
 
 CONFIGMAPS = "/api/v1/namespaces/default/configmaps"
 WEBAPPS = "/apis/example.com/v1/namespaces/default/webapps"
+LOGIN_HANDLER = """
+@opkit.login(registry=remote_registry)
+def log_in():
+    import kopf
+
+    return kopf.ConnectionInfo(server=os.environ["REMOTE_URL"], token=os.environ["REMOTE_TOKEN"])
+
+
+"""
 
 
 @pytest.fixture
@@ -26,7 +35,13 @@ def stack():
 def start_cluster(stack):
     cluster = stack.enter_context(EmbeddedCluster())
     api = stack.enter_context(contextlib.closing(Api(cluster.url, cluster.token)))
-    return str(cluster.kubeconfig), api
+    return cluster, api
+
+
+def with_login_handler(program):
+    program = program.replace(', kubeconfig=os.environ["REMOTE_KUBECONFIG"]', "")
+    assert "REMOTE_KUBECONFIG" not in program
+    return program.replace("local = opkit.Operator(", LOGIN_HANDLER + "local = opkit.Operator(")
 
 
 def share(remote, name, color):
@@ -34,9 +49,10 @@ def share(remote, name, color):
     remote.post(CONFIGMAPS, {"metadata": metadata, "data": {"color": color}}).ok()
 
 
-def test_a_remote_change_reconciles_the_local_object(tmp_path, stack):
-    local_kubeconfig, local = start_cluster(stack)
-    remote_kubeconfig, remote = start_cluster(stack)
+@pytest.mark.parametrize("credentials", ["kubeconfig", pytest.param("login handler", marks=pytest.mark.full)])
+def test_a_remote_change_reconciles_the_local_object(tmp_path, stack, credentials):
+    local_cluster, local = start_cluster(stack)
+    remote_cluster, remote = start_cluster(stack)
     crd = permissive_crd("webapps", "WebApp", "example.com")
     local.post("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", crd).ok()
     for name in ("shop", "blog"):
@@ -44,8 +60,15 @@ def test_a_remote_change_reconciles_the_local_object(tmp_path, stack):
     share(remote, "shop", "red")
     share(remote, "blog", "white")
     (program,) = [step for step in steps(ROOT / "docs/guides/recipes.md") if isinstance(step, File)]
-    (tmp_path / "main.py").write_text(program.text)
-    variables = {**os.environ, "KUBECONFIG": local_kubeconfig, "REMOTE_KUBECONFIG": remote_kubeconfig}
+    source = program.text if credentials == "kubeconfig" else with_login_handler(program.text)
+    (tmp_path / "main.py").write_text(source)
+    variables = {
+        **os.environ,
+        "KUBECONFIG": str(local_cluster.kubeconfig),
+        "REMOTE_KUBECONFIG": str(remote_cluster.kubeconfig),
+        "REMOTE_URL": remote_cluster.url,
+        "REMOTE_TOKEN": remote_cluster.token,
+    }
     process = stack.enter_context(subprocess.Popen([sys.executable, "main.py"], cwd=tmp_path, env=variables))
     stack.callback(process.kill)
 
