@@ -24,6 +24,24 @@ pytestmark = [pytest.mark.full, pytest.mark.exhaustive, pytest.mark.kube_version
 
 PAGE = ROOT / "docs/guides/existing-projects.md"
 TENANT = {"apiVersion": "example.com/v1", "kind": "Tenant", "metadata": {"name": "books"}}
+LOST_SCHEMA_TEST = """
+
+async def drop(name):
+    async with asyncpg.create_pool(os.environ["TEST_DATABASE_URL"], min_size=0) as pool:
+        await Schemas(pool).drop(name)
+
+
+def test_a_lost_schema_is_reported_and_not_replaced(event_injector):
+    op = event_injector("../src/tenants/handlers.py", real_io=True)
+    tenant = op.add("tenants", "music")
+    op.settle()
+    name = op.get(tenant).status["schemaName"]
+    asyncio.run(drop(name))
+    op.restart()
+    op.drain()
+    assert f"the schema {name} is gone" in str(op.get(tenant).status["conditions"])
+    assert not asyncio.run(exists(name))
+"""
 
 
 def create_project(terminal):
@@ -36,6 +54,8 @@ def create_project(terminal):
     for step in steps(PAGE):
         if isinstance(step, File):
             terminal.write(step)
+    with (terminal.directory / "tests/test_handlers.py").open("a") as tests:
+        tests.write(LOST_SCHEMA_TEST)
 
 
 @pytest.fixture

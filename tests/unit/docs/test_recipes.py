@@ -71,3 +71,25 @@ def test_each_item_has_one_external_resource(event_injector, storage, propagatio
     op.delete(project, propagation=propagation)
     op.settle()
     assert storage.buckets == {}
+
+
+@pytest.mark.parametrize("method", ["retain", "release"])
+def test_a_kept_item_keeps_its_external_resource(event_injector, storage, method):
+    recipe = source_with("_project")
+    if method == "retain":
+        recipe = recipe.replace("sync(wanted)", "sync(map(opkit.retain, wanted))")
+    op = event_injector(registry_of(source_with("# handlers.py", "external-services.md"), recipe))
+    project = op.add("projects", "shop", spec={"buckets": ["logs"]})
+    op.settle()
+    (logs,) = op.get(project).status["ids"]
+    if method == "release":
+        op.modify(("buckets", "shop.logs"), {"metadata": {"annotations": {"opkit/keep": "true"}}})
+        op.settle()
+
+    op.modify(project, {"spec": {"buckets": []}})
+    op.settle()
+    assert set(storage.buckets) == {logs}
+
+    op.delete(project)
+    op.settle()
+    assert set(storage.buckets) == {logs}
