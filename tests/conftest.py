@@ -14,6 +14,10 @@ import hypothesis
 import pytest
 
 from opkit._core.api.body import clone
+from opkit._core.config.defaults import NEWEST, UNDECLARED
+from opkit._redaction import frames
+from opkit._registry.plan import compiler
+from opkit._registry.plan.defaults import compile_defaults
 from opkit._runtime.cache import bodies, store
 
 # `benchmarks` is not installed with the package. Append the path, so that the installed opkit is still the one tested.
@@ -39,6 +43,7 @@ LEFT_TO_FULL_RUN = "Tests marked `full` do not run, unless you set OPKIT_TEST_FU
 
 def pytest_addoption(parser):
     parser.addoption("--serialize-bodies", action="store_true", help="serialize each cached body immediately")
+    parser.addoption("--old-defaults", action="store_true", help="treat every test as if it were marked old_defaults")
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -111,6 +116,27 @@ def pytest_terminal_summary(terminalreporter):
 
     if not IS_FULL:
         terminalreporter.write_line(LEFT_TO_FULL_RUN)
+
+
+def newest_unless_declared(declarations, problems):
+    declared = compile_defaults(declarations, problems)
+    return NEWEST if declared is UNDECLARED else declared
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_protocol(item):
+    """
+    Give each registry the newest defaults, and keep the variables of opkit's frames, unless a marker says otherwise.
+
+    An autouse fixture would come too late for an operator that a module's fixture starts.
+    """
+    if not item.path.is_relative_to(Path(__file__).parent):  # the samples run as they do for users
+        return (yield)
+    with pytest.MonkeyPatch.context() as patch:
+        if not (item.get_closest_marker("old_defaults") or item.config.getoption("--old-defaults")):
+            patch.setattr(compiler, "compile_defaults", newest_unless_declared)
+        patch.setattr(frames, "keeps_variables", not item.get_closest_marker("hidden_variables"))
+        return (yield)
 
 
 def pytest_collection_finish():

@@ -24,6 +24,9 @@ _LIBRARIES = sys.stdlib_module_names | {
     "aiohttp", "jsonpatch", "jsonpointer", "kopf", "kubernetes", "kubernetes_asyncio", "pydantic", "pykube", "yaml",
 }  # fmt: skip
 
+keeps_variables = False
+"""Whether the frames stay as they are. Only opkit's own tests set this, so that a post-mortem works."""
+
 
 def involves_opkit(error: BaseException) -> bool:
     """Return whether the traceback of an exception, its causes or its members has a frame of opkit."""
@@ -61,6 +64,8 @@ def hides_variables(function: _Function) -> _Function:
 
 def without_variables(original: types.TracebackType | None) -> types.TracebackType | None:
     """Return a copy of a traceback in which the frames of opkit, and of the libraries that it calls, are empty."""
+    if keeps_variables:
+        return original
     entries = []
     is_ours = True  # the traceback of a cause can begin in a library
     while original is not None:

@@ -10,7 +10,7 @@ import pytest
 
 import opkit
 
-pytestmark = pytest.mark.rule("21.1")
+pytestmark = [pytest.mark.rule("21.1"), pytest.mark.hidden_variables]
 
 PASSWORD = "dG9wLXNlY3JldA=="
 LAST_APPLIED = {"kubectl.kubernetes.io/last-applied-configuration": f'{{"data":{{"password":"{PASSWORD}"}}}}'}
