@@ -162,6 +162,13 @@ class Object:
         """Return a top-level field of the body."""
         return self.body[key]
 
+    def __getstate__(self) -> object:
+        state: Any = super().__getstate__()
+        values, slots = state if isinstance(state, tuple) else (state or {}, None)
+        if "_source" in values and not isinstance(self._source, ResponseSource):
+            values = {**values, "_source": _CopiedSource(self._source)}  # the handler call leads to the whole operator
+        return values if slots is None else (values, slots)
+
     def __repr__(self) -> str:
         where = f"{self.namespace}/{self.name}" if self.namespace else self.name
         return f"<{type(self).__name__} {where}>"
@@ -185,6 +192,25 @@ class _BuiltSource(ResponseSource):
     """Hold the body of an object that a handler or a test has built."""
 
     readings: Readings
+
+
+class _CopiedSource(ResponseSource):
+    """Hold the body of a copy of the object that a handler has received."""
+
+    def __init__(self, source: BodySource) -> None:
+        self.raw, self.body, self.meta = source.raw, source.body, source.meta
+        self.proposes_status = source.proposes_status
+        self.is_other = False
+        self.readings = source.readings
+
+    def __deepcopy__(self, memo: dict[int, Any]) -> _CopiedSource:
+        # The copy's models are written back through the readings of the same call.
+        copied = _CopiedSource(self)
+        copied.body, copied.meta = copy.deepcopy((self.body, self.meta), memo)
+        return copied
+
+    def __getstate__(self) -> dict[str, Any]:
+        return {**vars(self), "readings": None}  # they identify models by their addresses
 
 
 def is_built(value: object) -> bool:

@@ -16,6 +16,7 @@ from opkit._crd.objects import ResourceClass
 from opkit._redaction.frames import hides_variables
 from opkit._runtime.children.listed import as_list
 from opkit._runtime.handlers.cluster import LOG_LIMIT, AnyBody, AnyResource, Cluster, Manifest, ResourceName, Typed
+from opkit._runtime.handlers.copying import share_with_copies
 from opkit._runtime.handlers.invoker import in_loop_thread, wait_for
 
 T = TypeVar("T")
@@ -35,6 +36,8 @@ class BlockingCluster:
         patch.status["ready"] = deployment.status.get("readyReplicas", 0)
     ```
     """
+
+    __deepcopy__ = share_with_copies
 
     def __init__(self, access: Cluster, loop: asyncio.AbstractEventLoop) -> None:
         self._access = access

@@ -13,6 +13,7 @@ from opkit._core.reconcile.results import seconds
 from opkit._registry.declarations.signature import takes_one_argument
 from opkit._runtime.external.caller import Caller
 from opkit._runtime.external.steps import Function, Steps
+from opkit._runtime.handlers.copying import share_with_copies
 from opkit._runtime.handlers.invoker import in_loop_thread, wait_for
 from opkit._runtime.handlers.run import Calls
 
@@ -81,6 +82,8 @@ class External:
     ```
     """
 
+    __deepcopy__ = share_with_copies
+
     def __init__(self, caller: Caller, calls: Calls) -> None:
         self._caller = caller
         self._calls = calls
@@ -146,6 +149,8 @@ class BlockingExternal:
         external.create_once("id", lambda token: memo.api.create(name, tag=token), find=memo.api.find_by_tag)
     ```
     """
+
+    __deepcopy__ = share_with_copies
 
     def __init__(self, caller: Caller, calls: Calls) -> None:
         self._caller = caller

@@ -32,6 +32,7 @@ from opkit._registry.declarations.arguments import NEED_CONTENT, ArgumentGroup, 
 from opkit._registry.declarations.signature import TypedArgument
 from opkit._registry.plan.parts import Handler
 from opkit._runtime.children.collector_wait import CollectorWait
+from opkit._runtime.handlers.copying import share_with_copies
 from opkit._runtime.handlers.patch import Patch
 from opkit._runtime.handlers.values import Event, Memo, Requeue, Secondary, Stopping
 from opkit._runtime.writer.own_writes import OwnWrite
@@ -103,6 +104,8 @@ class Source:
     """
     The record of the handler's `cluster` calls, to detect a forgotten `await`. Set only if the handler takes `cluster`.
     """
+
+    __deepcopy__ = share_with_copies
 
     def __init__(self, what: str = "", **values: Any) -> None:
         """

@@ -261,4 +261,5 @@ class HandlerTools:
         """Return a handler's `conditions` argument, which reads and sets the object's `status.conditions`."""
         # Without a status subresource, writing a condition increments the generation, which would outdate the
         # condition.
-        return Conditions(run.raw, self._runtime.clock.wall, has_generation="status" in run.resource.subresources)
+        clock = self._runtime.clock  # `deepcopy` would follow a bound method to the event loop
+        return Conditions(run.raw, lambda: clock.wall(), has_generation="status" in run.resource.subresources)
