@@ -31,6 +31,7 @@ from opkit._crd.objects import Object, as_json, read_object
 from opkit._registry.plan.plan import Plan
 from opkit.errors import ApiError, NotFound
 from opkit.testing import _statuses
+from opkit.testing._apply_patch import apply_patch
 from opkit.testing._cluster_state import EVENT_KINDS
 from opkit.testing._convergence import recorded
 from opkit.testing._guesses import PlaceholderCrds
@@ -61,6 +62,8 @@ class ClusterEdits:
         self._recorder = recorder
         self._guesses = PlaceholderCrds(store, plan)
         self._names = NameResolver(store, plan, self._guesses)
+        self._applied: dict[str, Raw] = {}
+        """The manifest that `apply` has last stored, by UID. An annotation, as in kubectl, would change the objects."""
         self._user = ADMIN
         self._bypasses_webhooks = False
 
@@ -161,23 +164,33 @@ class ClusterEdits:
     @recorded
     def apply(self, *paths: Manifests) -> None:
         """
-        Create the objects in these files, directories, manifests and lists: CRDs, then namespaces, then the rest.
+        Create or update the objects in these files, directories, manifests and lists: CRDs, namespaces, then the rest.
 
-        A CRD that exists is updated. One that was guessed is replaced, and the operator is restarted if it has run.
+        As with `kubectl apply`, an update removes the fields that only the previous call had, and keeps those of other
+        clients. A CRD is replaced as a whole. If it was guessed, the operator is restarted if it has run.
         """
         for raw in read_manifests(paths):
             endpoint = self._names.endpoint_for(raw)
             namespace = (metadata(raw).get("namespace") or "default") if endpoint.kind.namespaced else None
             if namespace is not None:
                 self._ensure_namespace(namespace)
-            name = raw["metadata"]["name"]
-            existing = self.store.find(endpoint, name) if crds.is_crd(endpoint.kind) else None
-            if existing is None or self._guesses.is_placeholder(name):
-                self._create(endpoint, raw, namespace)
-            else:
+            name, manifest = raw["metadata"]["name"], clone(raw)
+            existing = self.store.find(endpoint, name, namespace)
+            is_crd = crds.is_crd(endpoint.kind)
+            if existing is None or (is_crd and self._guesses.is_placeholder(name)):
+                self._applied[self._create(endpoint, raw, namespace).uid] = manifest
+                self._recorder.note("added", f"{raw.get('kind')} {name}")
+                continue
+            if is_crd:
                 raw["metadata"]["resourceVersion"] = str(existing.version)
                 self._request(functools.partial(self.store.replace, endpoint, name, None, raw, _OTHER_CLIENT))
-            self._recorder.note("added", f"{raw.get('kind')} {name}")
+            else:
+                patch, type = apply_patch(endpoint, self._applied.get(existing.uid, {}), raw)
+                self._request(
+                    functools.partial(self.store.patch, endpoint, name, namespace, patch, type, _OTHER_CLIENT)
+                )
+            self._applied[existing.uid] = manifest
+            self._recorder.note("modified", f"{raw.get('kind')} {name}")
 
     def _ensure_namespace(self, name: str) -> None:
         namespaces = self.store.endpoint("", "v1", "namespaces")
