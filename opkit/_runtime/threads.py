@@ -33,6 +33,10 @@ _ASYNCIO_THREADS = min(32, (os.cpu_count() or 1) + 4)
 _LOOKUPS = (socket.getaddrinfo, socket.getnameinfo)
 
 
+class OwnExecutor(ThreadPoolExecutor):
+    """Mark a thread pool as opkit's, which a virtual-time loop replaces with its own threads."""
+
+
 class Threads:
     """Run functions in lazily started threads, with a fixed number of threads for each key."""
 
@@ -47,7 +51,7 @@ class Threads:
         """Return the executor for a key, such as a kind."""
         if key not in self._executors:
             size = self._size if isinstance(self._size, int) else self._size()
-            self._executors[key] = ThreadPoolExecutor(size, thread_name_prefix=self._prefix)
+            self._executors[key] = OwnExecutor(size, thread_name_prefix=self._prefix)
         return self._executors[key]
 
     def retire(self, key: Hashable) -> None:
@@ -205,8 +209,9 @@ class _Interceptor:
         if is_lookup:
             return type(loop).run_in_executor(loop, chosen, func, *args)
         # A virtual-time loop runs functions in its own threads, because it stops the clock for them.
-        submit = getattr(loop, "submit_to_thread", chosen.submit)
-        return calls._track(submit(fenced, *args), is_default=executor is None)
+        submit = getattr(loop, "submit_to_thread", None)
+        result = chosen.submit(fenced, *args) if submit is None else submit(chosen, fenced, *args)
+        return calls._track(result, is_default=executor is None)
 
 
 def intercept_executor_calls() -> None:

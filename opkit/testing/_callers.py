@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextvars
+import itertools
 import os
 import sys
 import traceback
@@ -30,6 +31,12 @@ def caller(preferred: Collection[str] = ()) -> str:
     lines = [*_lines(sys._getframe(1)), *_lines(waiting_frame.get())]
     found = [one for one in lines if one[0] in preferred] or [one for one in lines if is_user_code(one[0])]
     return location(*found[0]) if found else ""
+
+
+def calling_line() -> str:
+    """Return the running task's innermost line of user code as `function (file:line)`, or ""."""
+    frames = (frame for frame, _ in traceback.walk_stack(sys._getframe(1)))
+    return user_line(itertools.takewhile(lambda frame: module_of(frame) != "asyncio.events", frames))
 
 
 def user_line(frames: Iterable[FrameType]) -> str:

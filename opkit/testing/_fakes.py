@@ -55,7 +55,7 @@ class Member:
             self.owner[name] = len(items)
         else:
             setattr(self.owner, name, len(items))
-        if _is_mock(self.owner) and name in ("call_args_list", "await_args_list"):
+        if is_mock(self.owner) and name in ("call_args_list", "await_args_list"):
             setattr(self.owner, name.replace("args_list", "count"), len(items))
             setattr(self.owner, name.removesuffix("_list"), items[-1] if items else None)
             self.owner.called = bool(self.owner.call_count)
@@ -78,7 +78,7 @@ def reachable(
         if len(path) > _MAX_DEPTH or (member.repeats != "reported" and member.items() is not None):
             continue
         for other, call in expected.items():
-            if _is_mock(value) and other[:-1][: len(path)] == path:
+            if is_mock(value) and other[:-1][: len(path)] == path:
                 getattr(value, other[len(path)], None)
             elif member.repeats == "named" and other[:-1] == path and isinstance(value, dict):
                 value.setdefault(other[-1], 0 if call is None else [])
@@ -92,7 +92,7 @@ def _repeats(owner: Member, name: object, value: object, reads_words: bool) -> R
     module = owner.value.__name__ if type(owner.value) is ModuleType else type(owner.value).__module__
     if issubclass(type(value), CallLog) or str(module).partition(".")[0] in _LIBRARIES or name == "spy_return_list":
         return "declared"
-    if name in _MOCK_RECORDS and _is_mock(owner.value):
+    if name in _MOCK_RECORDS and is_mock(owner.value):
         return "declared"
     if reads_words and name in ("calls", *_MOCK_RECORDS):
         return "named"
@@ -116,7 +116,7 @@ def members_of(value: Any) -> Mapping[Any, Any]:
     if issubclass(kind, ModuleType | type):
         if _is_searched(value if issubclass(kind, ModuleType) else sys.modules.get(value.__module__)):
             return members_of(dict(vars(value)))
-        return {name: item for name, item in vars(value).items() if _is_mock(item)}  # the test has patched them
+        return {name: item for name, item in vars(value).items() if is_mock(item)}  # the test has patched them
     found = {}
     if kind in (CellType, SimpleNamespace) or _is_searched(sys.modules.get(kind.__module__)):
         for name in ("cell_contents", "__dict__", *getattr(kind, "__slots__", ())):
@@ -130,6 +130,6 @@ def _is_searched(module: object) -> bool:
     return package in _LIBRARIES or is_user_code(file_of(module) or "")
 
 
-def _is_mock(value: object) -> bool:
+def is_mock(value: object) -> bool:
     """Return whether a value is a mock, or a function that `autospec` has made for one."""
     return issubclass(type(vars(value).get("mock") if type(value) is FunctionType else value), NonCallableMock)

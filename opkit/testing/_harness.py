@@ -30,7 +30,7 @@ from opkit.testing._process import Process
 from opkit.testing._recorder import Recorder
 from opkit.testing._sleep import no_real_sleep
 from opkit.testing._sockets import LoopWithoutSockets, explained
-from opkit.testing._sources import HandlerModules, Handlers, Paths, locate
+from opkit.testing._sources import HandlerModules, Handlers, Paths, locate, reject_further_handlers
 from opkit.testing._virtual_time import VirtualLoop
 from opkit.testing._wall_clock import START
 from opkit.testing._webhooks import WebhookControls, WebhookTransport
@@ -96,6 +96,7 @@ class Harness(Records, abc.ABC):
         self._remote_hosts: set[str] = set()
         """The addresses beyond loopback to which handlers have connected."""
         self._random = random.Random(seed)
+        reject_further_handlers(settings)
         if not isinstance(handlers, HandlerModules):
             handlers = HandlerModules.of(handlers, start=start, load_once=load_once)
         self._code = handlers
@@ -253,11 +254,14 @@ class Harness(Records, abc.ABC):
         try:
             self._hooks.on_close()
             leftovers = self._stop()
+            for process in self._processes():  # one may have ended by itself
+                process.report_forgotten_tasks()
         finally:
             self._release()
         self._raise_denials()
         unraised = [error for error in self._task_errors if error not in self._raised]
-        verify([*unraised, *self._take_errors()], leftovers)
+        # The handler that has exceeded `real_timeout` may still be waiting.
+        verify([*unraised, *self._take_errors()], () if any(loop.timeout for loop in self._loops) else leftovers)
 
     def _release(self) -> None:
         if self._owns_code:
@@ -298,6 +302,8 @@ class Harness(Records, abc.ABC):
 
     def _hints(self, error: BaseException | None) -> list[str]:
         """Return the likely causes of a failure, and the options that may prevent it."""
+        if error is not None and any(error is loop.timeout for loop in self._loops):
+            return []  # it names its cause
         crashes = [crash for process in self._processes() if (crash := process.error()) not in (None, error)]
         errors = _hints.with_causes([error, *crashes, *(call.error for call in self._recorder.calls)])
         hints = [f"the operator has exited: {crash}" for crash in crashes]

@@ -23,33 +23,47 @@ THREAD_NAME = "opkit-handler"
 # Real seconds between two checks for a debugger.
 _TICK = 0.1
 
+# Real seconds for an idle thread to exit.
+_EXIT = 1.0
 
-class Worker:
-    """
-    Run executor jobs one after another in a thread. Threads are reused, because starting one takes longer than most
-    jobs.
-    """
+
+class Workers:
+    """Run the jobs of one simulated process. Threads are reused, because starting one takes longer than most jobs."""
 
     def __init__(self) -> None:
-        self._jobs: queue.SimpleQueue[Job | None] = queue.SimpleQueue()
-        self._thread = threading.Thread(target=self._work, name=THREAD_NAME, daemon=True)
-        self._thread.start()
-
-    def frames(self) -> list[FrameType]:
-        """Return the thread's stack, from the innermost frame."""
-        return frames_of_thread(self._thread.ident or 0)
+        self._idle: list[_Worker] = []
+        self._is_closed = False
 
     def begin(self, job: Job) -> None:
-        """Start a job. The thread must be idle."""
-        self._jobs.put(job)
+        """Start a job in an idle thread, or else in a new one."""
+        (self._idle.pop() if self._idle else _Worker(self._take_back)).jobs.put(job)
 
-    def end(self) -> None:
-        """End the thread after its current job."""
-        self._jobs.put(None)
+    def _take_back(self, worker: _Worker) -> None:
+        if self._is_closed:
+            worker.jobs.put(None)
+        else:
+            self._idle.append(worker)
 
-    def _work(self) -> None:
-        while (job := self._jobs.get()) is not None:
-            job.work()
+    def close(self) -> None:
+        """End each thread once it is idle."""
+        self._is_closed = True
+        while self._idle:
+            worker = self._idle.pop()
+            worker.jobs.put(None)
+            worker.thread.join(_EXIT)  # so that its local variables, such as a connection, are gone
+
+
+class _Worker:
+    """Run jobs one after another in a thread, until `None` is queued."""
+
+    def __init__(self, on_idle: Callable[[_Worker], None]) -> None:
+        self.jobs: queue.SimpleQueue[Job | None] = queue.SimpleQueue()
+        self.thread = threading.Thread(target=self._work, args=[on_idle], name=THREAD_NAME, daemon=True)
+        self.thread.start()
+
+    def _work(self, on_idle: Callable[[_Worker], None]) -> None:
+        while (job := self.jobs.get()) is not None:
+            job.work(lambda: on_idle(self))
             del job  # keep no user objects alive while idle
 
 
@@ -63,10 +77,15 @@ class Job:
         loop: asyncio.AbstractEventLoop,
         function: Callable[..., Any],
         args: tuple[Any, ...],
-        idle_threads: list[Worker],
+        begin: Callable[[Job], None],
         wait_for_turn: Callable[[Job], None],
+        line: str = "",
     ) -> None:
-        """Create a job. `wait_for_turn` blocks the event loop whenever the thread starts or continues."""
+        """
+        Create a job, which the user's code has submitted at `line`.
+
+        `begin` makes a thread call `work`. `wait_for_turn` blocks the event loop whenever it starts or continues.
+        """
         self.future: asyncio.Future[Any] = loop.create_future()
         self.is_running = False
         self.slept = 0.0
@@ -75,14 +94,16 @@ class Job:
         """The part of `slept` that has taken no real time."""
         self._loop = loop
         self._call = (function, args)
-        self._idle_threads = idle_threads
+        self._line = line
+        self._begin_thread = begin
         self._wait_for_turn = wait_for_turn
         self._is_joined = True
         # One side acquires each lock and the other releases it. This is much faster than semaphores.
         self._may_run, self._parked = threading.Lock(), threading.Lock()
         self._may_run.acquire()
         self._parked.acquire()
-        self._thread: Worker | None = None
+        self.thread: threading.Thread | None = None
+        """The thread that runs the function, once it has started."""
 
     def resume_thread(self) -> None:
         """Block the event loop and let the job's thread run, until the thread finishes or waits for a coroutine."""
@@ -90,9 +111,8 @@ class Job:
             self._parked.acquire()  # the loop did not wait for the end of the thread's last turn
         self._is_joined = False
         self.is_running = True
-        if self._thread is None:
-            self._thread = self._idle_threads.pop() if self._idle_threads else Worker()
-            self._thread.begin(self)
+        if self.thread is None:
+            self._begin_thread(self)
         else:
             self._may_run.release()
         self._wait_for_turn(self)
@@ -112,11 +132,11 @@ class Job:
         return any(frame.f_code.co_name == "<module>" for frame in self._frames())
 
     def describe(self) -> str:
-        """Return the line of user code that the thread is executing, or else the job's function."""
-        return user_line(self._frames()) or _describe(self._call[0])
+        """Return the line of user code that the thread is executing, or else the job's origin."""
+        return user_line(self._frames()) or self._line or _describe(self._call[0])
 
     def _frames(self) -> list[FrameType]:
-        return [] if self._thread is None else self._thread.frames()
+        return [] if self.thread is None else frames_of_thread(self.thread.ident or 0)
 
     def _end_turn(self) -> None:
         self.is_running = False
@@ -148,9 +168,9 @@ class Job:
             answer.set_result(task.result())
         self.resume_thread()
 
-    def work(self) -> None:
-        """Call the job's function in the worker thread, and pass its result or exception to the event loop."""
-        assert self._thread is not None
+    def work(self, on_end: Callable[[], None]) -> None:
+        """Call the job's function in this thread. `on_end` is called before the event loop continues."""
+        self.thread = threading.current_thread()
         function, args = self._call
         _job.current = self
         result, failure = None, None
@@ -158,12 +178,15 @@ class Job:
             result = function(*args)
         except BaseException as error:
             failure = error
-        if self._loop.is_closed():  # the test has already ended
-            self._thread.end()
-        else:
+        on_end()
+        self.end(result, failure)
+
+    def end(self, result: Any = None, failure: BaseException | None = None) -> None:
+        """Pass the job's result or exception to the event loop, and let that continue."""
+        if not self._loop.is_closed():  # otherwise the test has already ended
             self._loop.call_soon_threadsafe(_settle, self.future, result, failure)
-            self._idle_threads.append(self._thread)
-        _job.current = None
+        if _job.current is self:
+            _job.current = None
         self._end_turn()
 
 

@@ -50,6 +50,16 @@ def _forget_assignments_by(calling_module: str, modules: Iterable[ModuleType]) -
             del patches[name]
 
 
+def is_watched(module: object) -> bool:
+    """Return whether a module is known to be the operator's, because a test has loaded its handlers from it."""
+    return isinstance(module, _WatchedModule)
+
+
+def replacements() -> list[Any]:
+    """Return the values that tests have patched into the operator's modules, by rules 1 and 2."""
+    return [value for module in list(_patches) for value in patches_of(module).values()]
+
+
 def patches_of(module: ModuleType) -> dict[str, Any]:
     """Return the attributes that a test has patched in a module, by rules 1 and 2."""
     return {name: patch.replacement for name, patch in _active_patches(module).items()}

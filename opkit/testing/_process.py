@@ -29,6 +29,7 @@ from opkit.errors import RestartRequired
 from opkit.testing._collectors import current_process, process_context
 from opkit.testing._connection import ProcessConnection
 from opkit.testing._failures import WebhookFailed
+from opkit.testing._forgotten_tasks import discard_errors
 from opkit.testing._gates import Gates
 from opkit.testing._hints import about_task
 from opkit.testing._recorder import KOPF, describe_call
@@ -147,6 +148,9 @@ class Process:
             loop.number_tasks()  # kopf keeps its tasks in sets
         self._before = asyncio.all_tasks(loop)
         self._context = process_context()
+        loop.begin_process(self._context)
+        self._had_work_at_stop: bool | None = None
+        self._has_reported_tasks = False
         self._webhook_calls: set[asyncio.Task[Any]] = set()
         self._frozen: tuple[set[asyncio.Task[Any]], Callable[[], None]] | None = None
         cluster.user = exchange.service_account("default", settings.name)
@@ -316,9 +320,28 @@ class Process:
     def _exception(self) -> BaseException | None:
         return self._task.exception() if self._task.done() and not self._task.cancelled() else None
 
+    def begin_stop(self) -> None:
+        """Ask the operator to stop gracefully, as SIGTERM does."""
+        self._had_work_at_stop = self._has_work()
+        self.operator.stop()
+
+    def _has_work(self) -> bool:
+        """Return whether a handler is running or due, apart from resyncs."""
+        if self._had_work_at_stop is not None:
+            return self._had_work_at_stop
+        is_due = self.operator.next_due(ignoring=RESYNCS) is not None
+        return is_due or bool(self._loop.handler_calls) or bool(self.kopf_work())
+
+    def report_forgotten_tasks(self) -> None:
+        """Fail the test if a task has crashed, and no handler of this process would have awaited it."""
+        if not self._has_reported_tasks:
+            self._has_reported_tasks = True
+            is_idle = not self._has_work()
+            self._loop.handler_tasks.report_crashes(lambda task: is_idle and not self._loop.is_library_task(task))
+
     def stop(self) -> None:
         """Stop the operator gracefully, as on SIGTERM, and wait for it."""
-        self.operator.stop()
+        self.begin_stop()
         deadline = self._loop.time() + self.operator.settings.shutdown.grace + _STOPPING
         self._loop.run_now()
         while not self._task.done() and (timer := self._loop.next_timer()) is not None and timer <= deadline:
@@ -341,12 +364,14 @@ class Process:
 
     def freeze(self) -> None:
         """Stop the process at once, so that not even its `finally` blocks run until `kill` is called."""
+        self.report_forgotten_tasks()
         self.cluster.cut()
         self._frozen = set(self._tasks()), self.suspend()
         self._loop.end_process(self.context())
 
     def kill(self) -> None:
         """Kill the operator as with `kill -9`, so that no pending write is sent."""
+        self.report_forgotten_tasks()
         if self._frozen is not None:
             (tasks, resume), self._frozen = self._frozen, None
             self._before = asyncio.all_tasks(self._loop) - tasks  # spare the processes that started since
@@ -358,6 +383,7 @@ class Process:
 
     def exit(self) -> None:
         """With real I/O, end the connections and tasks that a stopped operator has left, as a real exit does."""
+        self.report_forgotten_tasks()
         if self._loop.has_real_io and self._frozen is None:
             self.cluster.cut()
             self._end()
@@ -387,6 +413,7 @@ class Process:
             for task in sorted(tasks, key=order):
                 task.cancel()
             self._loop.run_now()
+            discard_errors(tasks)  # a real process would not have run their cleanup
 
     def leftovers(self) -> list[str]:
         """Return the names of the operator's and handlers' unfinished tasks."""

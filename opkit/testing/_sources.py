@@ -229,6 +229,16 @@ class HandlerModules:
         return {**reached(roots), **self._load.modules}
 
 
+def reject_further_handlers(*arguments: object) -> None:
+    """Raise `TypeError` if one of the arguments after a test's handlers is another file or module."""
+    for argument in arguments:
+        if isinstance(argument, str | os.PathLike | ModuleType):
+            raise TypeError(
+                f"{argument!r} is a separate argument after the handlers; pass several files or modules as one list, "
+                'as in ["shops.py", "carts.py"]'
+            )
+
+
 def locate(paths: Paths, beside: Sequence[Path] = ()) -> list[Path]:
     """Return the `crds` argument of a test as absolute paths. A relative one is tried where a handler file would be."""
     given = [paths] if isinstance(paths, str | os.PathLike) else list(paths or ())

@@ -23,7 +23,9 @@ from collections.abc import Callable, Coroutine, Iterable, Iterator
 from typing import Any, TypeVar
 
 from opkit.errors import OpkitError
-from opkit.testing._jobs import Job, Worker, call_into, current_job, in_handler_thread
+from opkit.testing._callers import calling_line
+from opkit.testing._forgotten_tasks import HandlerTasks
+from opkit.testing._jobs import Job, Workers, call_into, current_job, in_handler_thread
 
 T = TypeVar("T")
 
@@ -85,6 +87,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
         self._real_timeout = THREAD_TIMEOUT if real_timeout is None else real_timeout
         self.handler_calls: dict[asyncio.Task[Any], int] = {}
         """The tasks that are calling a handler, each with the number from `next_number` at which the call began."""
+        self.handler_tasks = HandlerTasks()
         self.next_number = itertools.count().__next__
         self._now = 0.0
         self._limit = 0.0
@@ -92,10 +95,13 @@ class VirtualLoop(asyncio.BaseEventLoop):
         self._jobs: set[Job] = set()
         self._rounds = 0
         self._calls: collections.Counter[str] = collections.Counter()
-        self._endless: Endless | None = None
+        self._fatal: OpkitError | None = None
+        """The error that the next iteration raises."""
         self._suspensions: list[tuple[contextvars.ContextVar[Any], object, list[asyncio.Handle]]] = []
         self._interruptions: list[Callable[[], None]] = []
-        self._idle_threads: list[Worker] = []
+        self._workers = Workers()
+        self.timeout: RealSleep | None = None
+        """The last error about a wait that has exceeded `real_timeout`."""
         self.hints: set[str] = set()
         """Advice to show if the test fails."""
         self.errors: list[BaseException] = []
@@ -126,9 +132,15 @@ class VirtualLoop(asyncio.BaseEventLoop):
         assert task is not None
         self.handler_calls[task] = self.next_number()
         try:
-            yield
+            with self.handler_tasks.collecting():
+                yield
         finally:
             self.handler_calls.pop(task, None)
+
+    def begin_process(self, context: contextvars.Context) -> None:
+        """Give new threads to the simulated process that has this context."""
+        self._workers.close()
+        self._workers = Workers()
 
     def end_process(self, context: contextvars.Context) -> None:
         """Close the connections and kill the subprocesses of the simulated process that has this context."""
@@ -140,6 +152,11 @@ class VirtualLoop(asyncio.BaseEventLoop):
     def is_library_task(self, task: asyncio.Task[Any]) -> bool:
         """Return whether a library is known to have started a task, such as the worker of a connection pool."""
         return False
+
+    def create_task(self, coro: Any, **options: Any) -> asyncio.Task[Any]:
+        task: asyncio.Task[Any] = super().create_task(coro, **options)
+        self.handler_tasks.add(task)
+        return task
 
     def suspend(self, marker: contextvars.ContextVar[Any], value: object) -> Callable[[], None]:
         """Set aside all callbacks in whose context `marker` has this value. Return a function that resumes them."""
@@ -168,7 +185,9 @@ class VirtualLoop(asyncio.BaseEventLoop):
     def run_in_executor(  # type: ignore[override]  # a plain Future, as the base class returns too
         self, executor: Any, func: Callable[..., T], *args: Any
     ) -> asyncio.Future[T]:
-        job = Job(self, func, args, self._idle_threads, self._wait_for_turn)
+        return self._start_soon(Job(self, func, args, self._workers.begin, self._wait_for_turn))
+
+    def _start_soon(self, job: Job) -> asyncio.Future[Any]:
         self._jobs.add(job)
         job.future.add_done_callback(lambda _: self._jobs.discard(job))
         self.call_soon(job.resume_thread)
@@ -176,26 +195,33 @@ class VirtualLoop(asyncio.BaseEventLoop):
 
     def _wait_for_turn(self, job: Job) -> None:
         """Block the loop while a job's thread runs, and fail the test if that takes too long."""
-        if job.join(_FAILED_TIMEOUT if self.errors else self._real_timeout):
+        if job.join(_FAILED_TIMEOUT if self.errors or (self.timeout and self.is_test_over) else self._real_timeout):
             return
         if job.is_importing() and job.join(_IMPORT_TIMEOUT):
             return
-        self.fail(
-            RealSleep(
-                f"{job.describe()} blocks its thread for more than {self._real_timeout:g} s of real time; mock that "
-                f"call, or pass real_io=True if it waits for another handler or the event loop; {TIMEOUT_REMEDY}"
-            )
+        self._time_out(
+            f"{job.describe()} blocks its thread for more than {self._real_timeout:g} s of real time; mock that "
+            "call, or pass real_io=True if it waits for another handler or the event loop"
         )
 
-    def submit_to_thread(self, function: Callable[..., T], *args: Any) -> concurrent.futures.Future[T]:
-        """Run a function as `Executor.submit` does, but in a thread that takes turns with this loop."""
+    def _time_out(self, problem: str) -> None:
+        """Fail the test because of a long real wait, before virtual time passes and causes further errors."""
+        error = RealSleep(f"{problem}; {TIMEOUT_REMEDY}")
+        if not self.is_test_over:
+            self._fatal = error
+        elif self.timeout is None:
+            self.fail(error)
+        self.timeout = error
+
+    def submit_to_thread(self, executor: Any, function: Callable[..., T], *args: Any) -> concurrent.futures.Future[T]:
+        """Run a function as `executor.submit` does, but in a thread that takes turns with this loop."""
         result: concurrent.futures.Future[T] = concurrent.futures.Future()
-        VirtualLoop.run_in_executor(self, None, call_into, result, function, args)
+        call = (result, function, args)
+        self._start_soon(Job(self, call_into, call, self._workers.begin, self._wait_for_turn, calling_line()))
         return result
 
     def close(self) -> None:
-        while self._idle_threads:
-            self._idle_threads.pop().end()
+        self._workers.close()
         _abandoned.update(asyncio.all_tasks(self))
         super().close()
 
@@ -221,8 +247,8 @@ class VirtualLoop(asyncio.BaseEventLoop):
 
     def _run_once(self) -> None:
         """Run all ready callbacks, or else jump to the next timer."""
-        if self._endless is not None:
-            error, self._endless = self._endless, None
+        if self._fatal is not None:
+            error, self._fatal = self._fatal, None
             raise error
         scheduled, ready = self._scheduled, self._ready
         while scheduled and (scheduled[0]._cancelled or scheduled[0]._when <= self._now):
@@ -335,7 +361,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
         self._calls[call] += 1
         # Every other object may trigger this one once.
         if self._calls[call] > MAX_CALLS + len(self._calls):
-            self._endless = Endless(
+            self._fatal = Endless(
                 f"endless reconcile loop: {call} was called {self._calls[call]} times at {self._now:g} s, so time "
                 f"can't advance (last trigger: {', '.join(sorted(triggers))}). Look for a requeue after 0 s, or for "
                 "handlers that keep overwriting each other's changes in op.writes()"

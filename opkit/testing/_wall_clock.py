@@ -60,7 +60,7 @@ class WallClock:
         import time_machine
 
         def time_ns() -> int:
-            if threading.current_thread() in others:
+            if threading.current_thread() in others and current_job() is None:
                 return time_machine.escape_hatch.time.time_ns()
             return self._read(now() if now else self.start, sys._getframe().f_back)
 

@@ -254,7 +254,7 @@ def replicas(request: pytest.FixtureRequest) -> Iterator[Callable[..., ReplicaGr
 def _factory(request: pytest.FixtureRequest, kind: Callable[..., T]) -> Iterator[Callable[..., T]]:
     """Yield a factory of `kind` objects that uses the test's directory and random seed, and the ini options."""
     from opkit.testing._load_once import module_names
-    from opkit.testing._sources import HandlerModules, locate
+    from opkit.testing._sources import HandlerModules, locate, reject_further_handlers
 
     callspec = getattr(request.node, "callspec", None)
     seed = callspec.params.get(_SEED, 0) if callspec is not None else 0
@@ -262,6 +262,7 @@ def _factory(request: pytest.FixtureRequest, kind: Callable[..., T]) -> Iterator
     shown = request.node.stash.setdefault(_MADE, [])
 
     def make(handlers: Any, *args: Any, **options: Any) -> T:
+        reject_further_handlers(*args)
         options.setdefault("seed", seed)
         options.setdefault("production_pruning", request.config.getini("opkit_production_pruning"))
         options.setdefault("production_rbac", request.config.getini("opkit_production_rbac"))

@@ -45,10 +45,10 @@ class Hold:
     """What a failing test reports if the clock has continued."""
 
 
-def _grace(wait: Wait, seconds: float, *, is_renewed: bool) -> Hold:
+def _grace(wait: Wait, seconds: float, *, is_renewed: bool, remedy: str = "await it or its task in a handler") -> Hold:
     hint = (
         f"virtual time continued after {wait.origin.line or wait.origin.module} had waited for {seconds:g} s of real "
-        "time; if that is real work, await it or its task in a handler, or its timeouts expire early"
+        f"time; if that is real work, its timeouts expire early, so {remedy}"
     )
     return Hold((wait.origin, seconds), seconds, is_renewed=is_renewed, hint=hint)
 
@@ -56,8 +56,10 @@ def _grace(wait: Wait, seconds: float, *, is_renewed: bool) -> Hold:
 class Holds:
     """Measure how long each reason has stopped the clock."""
 
-    def __init__(self, timeout: float) -> None:
+    def __init__(self, timeout: float, library_wait: float = 0) -> None:
+        """Create the record. A library's event or queue gets at least `library_wait` seconds."""
         self._timeout = timeout
+        self._library_wait = library_wait
         self._waited = 0.0
         self._last_event = 0.0
         self._since: dict[object, float] = {}
@@ -83,13 +85,19 @@ class Holds:
             if call not in self._expired:
                 yield Hold(wait.future, self._timeout, line)
                 yield Hold(call, self._timeout * _TIMEOUTS_PER_CALL, line)
-        elif wait.kind in (Kind.UNKNOWN, Kind.LOCK) and has_work:
-            yield _grace(wait, LIKELY, is_renewed=True)
         elif wait.kind is Kind.UNKNOWN:
-            yield _grace(wait, _UNKNOWN, is_renewed=True)
+            yield self._for_event(wait, LIKELY if has_work else _UNKNOWN)
+        elif wait.kind is Kind.LOCK and has_work:
+            yield _grace(wait, LIKELY, is_renewed=True)
         elif wait.kind is Kind.SLEEP and has_work and len(self._polls[call]) < _POLLS:
             self._polls[call].add(wait.number)
             yield Hold((call, wait.number), _POLL)
+
+    def _for_event(self, wait: Wait, seconds: float) -> Hold:
+        if not wait.origin.is_library:
+            return _grace(wait, seconds, is_renewed=True)
+        remedy = "allow more time with real_timeout= or the ini option opkit_real_timeout"
+        return _grace(wait, max(seconds, self._library_wait), is_renewed=True, remedy=remedy)
 
     def add_time(self, seconds: float, *, has_event: bool) -> None:
         """Count real time for which the loop has waited."""

@@ -11,6 +11,7 @@ import collections
 import concurrent.futures
 import contextlib
 import contextvars
+import functools
 import gc
 import selectors
 import sys
@@ -21,10 +22,10 @@ from collections.abc import Callable, Coroutine, Iterator, Mapping
 from time import perf_counter
 from typing import Any, TypeVar
 
-from opkit.testing._callers import waiting_frame
+from opkit.testing._callers import calling_line, current_handler, waiting_frame
 from opkit.testing._collectors import current_process
 from opkit.testing._debugger import is_debugging
-from opkit.testing._jobs import Job, in_handler_thread
+from opkit.testing._jobs import Job, call_into, in_handler_thread
 from opkit.testing._real_io.futures import (
     Kind,
     Recorded,
@@ -34,8 +35,10 @@ from opkit.testing._real_io.futures import (
     waits_of,
 )
 from opkit.testing._real_io.holds import LIKELY, Hold, Holds
+from opkit.testing._real_io.process_pools import call_as_pickled, pickles_calls
 from opkit.testing._real_io.resources import Resources, borrowed
-from opkit.testing._virtual_time import TIMEOUT_REMEDY, RealSleep, VirtualLoop
+from opkit.testing._real_io.thread_pools import ThreadPools, is_named_pool
+from opkit.testing._virtual_time import VirtualLoop
 
 T = TypeVar("T")
 
@@ -71,12 +74,13 @@ class RealIOLoop(VirtualLoop, asyncio.SelectorEventLoop):
 
     def __init__(self, seed: int, real_timeout: float | None, remote_hosts: set[str]) -> None:
         super().__init__(seed, real_timeout)
-        self.resources = Resources(self.next_number, self._is_dead, remote_hosts)
+        self._pools = ThreadPools(lambda: self.is_calling)
+        self.resources = Resources(self.next_number, self._is_dead, remote_hosts, self._pools)
         self.has_overlapped = False
         """Whether handlers have waited for several real things at once, which may finish in any order."""
         self.on_stall: Callable[[], None] | None = None
         """A function to call once, outside the loop, when a handler has waited for a while without any real event."""
-        self._holds = Holds(self._real_timeout)
+        self._holds = Holds(self._real_timeout, library_wait=real_timeout or 0)
         self._inbox: collections.deque[asyncio.Handle] = collections.deque()
         self._slow_jobs: dict[Job, tuple[contextvars.Context, int]] = {}
         """The jobs that run beside the loop, each with its context and the number of its turn."""
@@ -111,11 +115,12 @@ class RealIOLoop(VirtualLoop, asyncio.SelectorEventLoop):
     def is_library_task(self, task: asyncio.Task[Any]) -> bool:
         return isinstance(task, RecordedTask) and task.origin.is_library
 
-    def _add_reader(self, file: Any, *arguments: Any) -> asyncio.Handle:
-        return self._record_watch(file, super()._add_reader(file, *arguments))  # type: ignore[misc]
+    # Transports bypass the public `add_reader` and `add_writer`.
+    def _add_reader(self, file: Any, *arguments: Any, **options: Any) -> asyncio.Handle:
+        return self._record_watch(file, super()._add_reader(file, *arguments, **options))  # type: ignore[misc]
 
-    def _add_writer(self, file: Any, *arguments: Any) -> asyncio.Handle:
-        return self._record_watch(file, super()._add_writer(file, *arguments))  # type: ignore[misc]
+    def _add_writer(self, file: Any, *arguments: Any, **options: Any) -> asyncio.Handle:
+        return self._record_watch(file, super()._add_writer(file, *arguments, **options))  # type: ignore[misc]
 
     def _record_watch(self, file: Any, handle: asyncio.Handle) -> asyncio.Handle:
         if self.is_running():  # the constructor adds a reader too
@@ -124,16 +129,46 @@ class RealIOLoop(VirtualLoop, asyncio.SelectorEventLoop):
                 task.add_socket_watch(handle, sys._getframe(2))
         return handle
 
-    def _start_serving(self, factory: Any, sock: Any, context: Any, server: asyncio.Server, *arguments: Any) -> None:
+    async def create_server(self, *arguments: Any, **options: Any) -> asyncio.Server:
+        server: asyncio.Server = await super().create_server(*arguments, **options)
         self._closables.add(server)
-        super()._start_serving(factory, sock, context, server, *arguments)  # type: ignore[misc]
+        return server
 
-    async def _make_subprocess_transport(self, *arguments: Any, **options: Any) -> Any:
-        transport = await super()._make_subprocess_transport(*arguments, **options)  # type: ignore[misc]
+    async def create_unix_server(self, *arguments: Any, **options: Any) -> asyncio.Server:
+        server = await super().create_unix_server(*arguments, **options)
+        self._closables.add(server)
+        return server
+
+    async def subprocess_exec(self, *arguments: Any, **options: Any) -> Any:
+        transport, protocol = await super().subprocess_exec(*arguments, **options)
         self._closables.add(transport)
-        return transport
+        return transport, protocol
+
+    async def subprocess_shell(self, *arguments: Any, **options: Any) -> Any:
+        transport, protocol = await super().subprocess_shell(*arguments, **options)
+        self._closables.add(transport)
+        return transport, protocol
 
     # Threads
+
+    def run_in_executor(  # type: ignore[override]  # a plain Future, as the base class returns too
+        self, executor: Any, func: Callable[..., T], *args: Any
+    ) -> asyncio.Future[T]:
+        if pickles_calls(executor) or is_named_pool(executor):
+            return asyncio.wrap_future(self.submit_to_thread(executor, func, *args), loop=self)
+        return super().run_in_executor(executor, func, *args)
+
+    def submit_to_thread(self, executor: Any, function: Callable[..., T], *args: Any) -> concurrent.futures.Future[T]:
+        if pickles_calls(executor):
+            return super().submit_to_thread(None, call_as_pickled, function, args, current_handler.get())
+        # A test may have shut its pool down before the operator's shutdown handlers run.
+        if not is_named_pool(executor) or (self.is_test_over and self._pools.is_shut_down(executor)):
+            return super().submit_to_thread(None, function, *args)
+        result: concurrent.futures.Future[T] = concurrent.futures.Future()
+        begin = functools.partial(self._pools.begin, executor, result)
+        # At once, because the handler may shut the pool down before it awaits the result.
+        Job(self, call_into, (result, function, args), begin, self._wait_for_turn, calling_line()).resume_thread()
+        return result
 
     def can_wait(self) -> bool:
         if self.is_calling or not self.is_running():
@@ -166,7 +201,7 @@ class RealIOLoop(VirtualLoop, asyncio.SelectorEventLoop):
         return result.result()
 
     def _wait_for_turn(self, job: Job) -> None:
-        if not job.join(LIKELY if self._is_unwinding else _TURN):
+        if self._pools.is_queued(job) or not job.join(LIKELY if self._is_unwinding else _TURN):
             self._slow_jobs[job] = (contextvars.copy_context(), self.next_number())
 
     # Waiting
@@ -184,7 +219,8 @@ class RealIOLoop(VirtualLoop, asyncio.SelectorEventLoop):
         over = [hold for hold in holds if self._holds.is_over(hold)]
         if failed := [hold for hold in over if hold.line is not None]:
             self._holds.expire(holds)  # closing the injector must not wait for them again
-            raise _too_long(failed[0])
+            self._time_out(_too_long(failed[0], has_other_calls=len(self.handler_calls) > 1))
+            return True
         if self.on_stall is not None and holds and self._holds.silence() > _STALL:
             self.interrupt(self.on_stall)
             self.on_stall = None
@@ -231,6 +267,8 @@ class RealIOLoop(VirtualLoop, asyncio.SelectorEventLoop):
         for job, (context, turn) in list(self._slow_jobs.items()):
             if not job.is_running or context.get(current_process) in self._ended:
                 del self._slow_jobs[job]
+            elif self._pools.is_queued(job):
+                continue  # the jobs before it decide, which may be waiting for the clock
             elif context.get(_current_call) in self.handler_calls.values():
                 yield Hold(turn, self._real_timeout, job.describe())
             else:
@@ -251,7 +289,11 @@ class RealIOLoop(VirtualLoop, asyncio.SelectorEventLoop):
         while self._inbox:
             self._ready.append(self._inbox.popleft())
 
-    # The end of a process
+    # The start and the end of a process
+
+    def begin_process(self, context: contextvars.Context) -> None:
+        super().begin_process(context)
+        self._pools.process = context[current_process]
 
     def _is_dead(self) -> bool:
         return current_process.get() in self._ended
@@ -303,6 +345,7 @@ class RealIOLoop(VirtualLoop, asyncio.SelectorEventLoop):
         super().close()
         for result in self._thread_waits.copy():
             result.cancel()
+        self._pools.close()
         self._holds = Holds(self._real_timeout)
         if self._has_unclosed_clients or len(self._ended) > 1:
             gc.collect()
@@ -321,8 +364,9 @@ def _ignoring_unclosed() -> Iterator[None]:
             filters.remove(_IGNORE_UNCLOSED)
 
 
-def _too_long(hold: Hold) -> RealSleep:
-    return RealSleep(
+def _too_long(hold: Hold, *, has_other_calls: bool) -> str:
+    locks = ", and a handler that sleeps keeps its locks" if has_other_calls else ""
+    return (
         f"{hold.line} has waited for more than {hold.seconds:g} s of real time. Virtual time stands still meanwhile, "
-        f"so asyncio timeouts don't expire, and a handler that sleeps keeps its locks; {TIMEOUT_REMEDY}"
+        f"so asyncio timeouts don't expire{locks}"
     )

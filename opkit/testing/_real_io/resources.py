@@ -24,7 +24,8 @@ from typing import Any, NamedTuple
 
 from opkit._runtime.handlers.stacks import frames_of_thread
 from opkit.testing._collectors import current_process
-from opkit.testing._jobs import THREAD_NAME
+from opkit.testing._jobs import THREAD_NAME, in_handler_thread
+from opkit.testing._real_io.thread_pools import ThreadPools
 from opkit.testing._sockets import add_if_remote
 
 # The functions in which a pool's thread waits for work. An executor's work is tracked by its futures.
@@ -44,12 +45,15 @@ class _Socket(NamedTuple):
 class Resources:
     """Track what the current process of one event loop has opened and started."""
 
-    def __init__(self, next_number: Callable[[], int], is_dead: Callable[[], bool], remote_hosts: set[str]) -> None:
+    def __init__(
+        self, next_number: Callable[[], int], is_dead: Callable[[], bool], remote_hosts: set[str], pools: ThreadPools
+    ) -> None:
         """Create the tracker. `is_dead` returns whether the caller belongs to a process that has ended."""
         self.has_used_service = False
         self._next_number = next_number
         self._is_dead = is_dead
         self._remote_hosts = remote_hosts
+        self._pools = pools
         self._is_tracking = False
         self._sockets: set[_Socket] = set()
         self._foreign: set[_Socket] = set()
@@ -119,12 +123,14 @@ class Resources:
         is_tracked = _is_operator() and thread.name != THREAD_NAME
         if _is_operator():
             _operator_threads.add(thread)
+        if self._pools.is_submitting():
+            thread.daemon = True  # a function that never returns must not keep pytest from exiting
         start(thread)
         if is_tracked:
             self._threads[thread] = self._next_number()
 
-    def _submit(self, submit: Callable[..., Any], /, *arguments: Any, **options: Any) -> Any:
-        future = submit(*arguments, **options)
+    def _submit(self, submit: Callable[..., Any], pool: Any, /, *arguments: Any, **options: Any) -> Any:
+        future = submit(self._pools.current(pool) if _is_operator() else pool, *arguments, **options)
         if _is_operator():
             self._submitted[future] = self._next_number()
             future.add_done_callback(self._submitted.pop)
@@ -172,7 +178,7 @@ def _shut_down(descriptor: int) -> None:
 
 
 def _is_operator() -> bool:
-    return current_process.get() is not None or threading.current_thread() in _operator_threads
+    return current_process.get() is not None or in_handler_thread() or threading.current_thread() in _operator_threads
 
 
 def _is_working(thread: threading.Thread) -> bool:

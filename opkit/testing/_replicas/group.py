@@ -44,7 +44,7 @@ from opkit.testing._references import endpoint_of
 from opkit.testing._replicas.leases import Lease
 from opkit.testing._replicas.network import Network, NetworkConnection, SimulatedApiServer, Timeline
 from opkit.testing._replicas.replica import Replica
-from opkit.testing._sources import HandlerModules, Handlers, Paths
+from opkit.testing._sources import HandlerModules, Handlers, Paths, reject_further_handlers
 from opkit.testing._virtual_time import call_outside_running_loop
 from opkit.testing._webhooks import REFUSED
 
@@ -268,6 +268,7 @@ class ReplicaGroup(Harness):
         real_timeout: float | None = None,
         load_once: ModuleNames = (),
     ) -> None:
+        reject_further_handlers(n)
         self._timeline = timeline = Timeline()
         super().__init__(
             handlers,

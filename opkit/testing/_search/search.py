@@ -37,7 +37,10 @@ _DELAY = 61
 _USUAL = "of repeated calls, or of logs, counts and times that a fault changes"
 _NAMED = "these lists may repeat because of their names; use opkit.testing.CallLog, or another name to find duplicates"
 _GUESSED = f"words in the data have skipped attempts, which may hide bugs; use {DECLARATION} and op.checkpoint()"
-_REAL = "real services get no faults, and are not compared or reset; assert on them, and reset them in a fixture"
+_REAL = (
+    "real services get no faults, are not compared or reset, and keep the real clock, so their locks and keys don't "
+    "expire in virtual time; assert on them, and reset them in a fixture"
+)
 OUTLIVING = "these fakes outlive an attempt, so they may hide bugs; create or reset them in a function-scoped fixture"
 
 

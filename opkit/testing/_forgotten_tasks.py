@@ -1,0 +1,63 @@
+"""
+Find the tasks that handlers have started, that have crashed, and that nothing awaits.
+
+asyncio reports such a task only when it is destroyed, which depends on the garbage collector.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import contextvars
+import gc
+import weakref
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any
+
+_is_in_handler = contextvars.ContextVar("opkit_is_in_handler", default=False)
+
+
+class HandlerTasks:
+    """Track the tasks that handlers start in one event loop, directly or through other tasks."""
+
+    def __init__(self) -> None:
+        self._tasks: weakref.WeakKeyDictionary[asyncio.Task[Any], None] = weakref.WeakKeyDictionary()
+
+    @contextlib.contextmanager
+    def collecting(self) -> Iterator[None]:
+        """Count the tasks that a `with` block starts as a handler's."""
+        previous = _is_in_handler.get()
+        _is_in_handler.set(True)
+        try:
+            yield
+        finally:
+            _is_in_handler.set(previous)  # a token would be invalid if an abandoned call is garbage-collected
+
+    def add(self, task: asyncio.Task[Any]) -> None:
+        """Track a new task if a handler has started it."""
+        if _is_in_handler.get():
+            self._tasks[task] = None
+
+    def report_crashes(self, is_forgotten: Callable[[asyncio.Task[Any]], bool]) -> None:
+        """
+        Pass the unretrieved exceptions of the tasks to their loop's exception handler, and stop tracking all tasks.
+
+        A task to which something still refers may yet be awaited, so it is reported only if it `is_forgotten`.
+        """
+        if any(map(_has_unretrieved_error, self._tasks)):
+            gc.collect()
+        for task in filter(_has_unretrieved_error, list(self._tasks)):
+            error = task.exception()
+            if is_forgotten(task):
+                task.get_loop().call_exception_handler({"message": "never awaited", "exception": error, "future": task})
+        self._tasks.clear()
+
+
+def discard_errors(tasks: Iterable[asyncio.Task[Any]]) -> None:
+    """Keep asyncio from reporting the exceptions with which these tasks have ended."""
+    for task in filter(_has_unretrieved_error, tasks):
+        task.exception()
+
+
+def _has_unretrieved_error(task: asyncio.Task[Any]) -> bool:
+    return bool(task._log_traceback)
