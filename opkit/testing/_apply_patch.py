@@ -8,17 +8,14 @@ from opkit._apiserver.kinds.kind import Endpoint
 from opkit._core.api.body import Raw, metadata
 from opkit._kubemodel.field_rules import TypeRules, builtin_rules
 
-# An exported object has them, and a later manifest may not.
-_SERVER_FIELDS = ("uid", "resourceVersion", "creationTimestamp", "generation", "managedFields", "namespace")
-
 
 def apply_patch(endpoint: Endpoint, previous: Raw, manifest: Raw) -> tuple[Raw, str]:
     """Return the patch that sets a manifest's fields and removes those that only the previous one had, and its type."""
-    before = {key: value for key, value in metadata(previous).items() if key not in _SERVER_FIELDS}
+    before, after = metadata(previous), metadata(manifest)
     # The operator may have added its own labels and annotations.
-    emptied: Raw = {key: {} for key in ("labels", "annotations") if before.get(key) and not metadata(manifest).get(key)}
+    emptied: Raw = {key: {} for key in ("labels", "annotations") if before.get(key) and not after.get(key)}
     rules = builtin_rules(endpoint.api_version, endpoint.kind.kind) if endpoint.kind.is_builtin else None
-    patch = _changes({**previous, "metadata": before}, {**manifest, "metadata": metadata(manifest) | emptied}, rules)
+    patch = _changes(previous, {**manifest, "metadata": after | emptied}, rules)
     return patch, "merge" if rules is None else "strategic"
 
 

@@ -75,6 +75,7 @@ class Harness(Records, abc.ABC):
         load_once: ModuleNames,
         now: Callable[[], float],
     ) -> None:
+        reject_further_handlers(settings)
         self.seed = seed
         self.history = History()
         """The calls that the test has made on this object so far, which `check_converges` replays."""
@@ -96,7 +97,6 @@ class Harness(Records, abc.ABC):
         self._remote_hosts: set[str] = set()
         """The addresses beyond loopback to which handlers have connected."""
         self._random = random.Random(seed)
-        reject_further_handlers(settings)
         if not isinstance(handlers, HandlerModules):
             handlers = HandlerModules.of(handlers, start=start, load_once=load_once)
         self._code = handlers

@@ -15,7 +15,9 @@ from typing import Any
 from opkit._runtime.handlers.stacks import frames_of_task, is_opkit_code
 from opkit.testing._callers import is_library_code, module_of, user_line
 from opkit.testing._collectors import current_process
-from opkit.testing._virtual_time import NumberedTask
+from opkit.testing._virtual_time import NumberedTask, VirtualLoop
+
+_CREATE_TASK = VirtualLoop.create_task.__code__
 
 
 class Kind(enum.Enum):
@@ -97,7 +99,7 @@ def running_task() -> RecordedTask | None:
 
 def _frames_in_loop(innermost: FrameType) -> list[FrameType]:
     """Return a stack without the event loop and the test that runs it."""
-    frames = (frame for frame, _ in traceback.walk_stack(innermost))
+    frames = (frame for frame, _ in traceback.walk_stack(innermost) if frame.f_code is not _CREATE_TASK)
     return list(itertools.takewhile(lambda frame: module_of(frame) != "asyncio.events", frames))
 
 
