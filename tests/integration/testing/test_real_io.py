@@ -26,9 +26,7 @@ SHOPS = "shops.v1.example.com"
 
 @pytest.fixture
 def registry():
-    registry = opkit.Registry()
-    opkit.use_defaults("0.4", registry)
-    return registry
+    return opkit.Registry()
 
 
 @pytest.fixture
@@ -368,6 +366,83 @@ def test_a_long_wait_fails_and_names_the_line(start, server):
     line = request.__code__.co_firstlineno + 4
     with pytest.raises(OpkitError, match=rf"test_real_io.py:{line}\) has waited for more than 0.5 s.*real_timeout"):
         op.settle()
+
+
+@pytest.mark.parametrize("waiter", ["socket", "thread", "thread without real_io"])
+def test_an_expired_timeout_is_the_only_error(replicas, registry, server, caplog, waiter):
+    released = threading.Event()
+
+    async def reconcile():
+        await (request(server, 600) if waiter == "socket" else asyncio.to_thread(released.wait))
+
+    opkit.reconcile(SHOPS, registry=registry)(reconcile)
+    group = replicas(registry, n=2, real_io=waiter != "thread without real_io", real_timeout=0.3)
+    group.add("shops", "a")
+    try:
+        with pytest.raises(OpkitError, match=r"^\w+ \(test_real_io.py:\d+\) [^\n]* 0.3 s [^\n]*opkit_real_timeout$"):
+            group.advance(3600)
+        assert "running for" not in caplog.text
+        group.close()
+    finally:
+        released.set()
+
+
+@pytest.fixture
+def library():
+    """Return the globals of an installed library that waits on events and queues."""
+    source = """
+async def run(seconds):
+    done = asyncio.Event()
+    threading.Timer(seconds, asyncio.get_running_loop().call_soon_threadsafe, [done.set]).start()
+    await done.wait()
+
+async def ask(address, seconds):
+    class Client(asyncio.Protocol):
+        def data_received(self, data):
+            answers.put_nowait(data)
+
+    answers = asyncio.Queue()
+    transport, _ = await asyncio.get_running_loop().create_connection(Client, *address)
+    with contextlib.closing(transport):
+        transport.write(b"%f\\n" % seconds)
+        await answers.get()
+
+async def next_message():
+    await asyncio.Queue().get()
+"""
+    scope = {"asyncio": asyncio, "contextlib": contextlib, "threading": threading}
+    exec(compile(source, "/site-packages/client.py", "exec"), scope)
+    return scope
+
+
+@pytest.mark.parametrize("wait", ["queue", pytest.param("event beside a thread", marks=pytest.mark.full)])
+def test_an_explicit_timeout_lengthens_the_wait_for_a_library(start, server, library, wait):
+    async def reconcile():
+        call = library["ask"](server.server_address, 1.5) if wait == "queue" else library["run"](5.5)
+        await asyncio.wait_for(call, 10)
+
+    op = start(reconcile, real_timeout=60)
+    op.settle()
+    assert results(op) == [("success", 0)]
+
+
+def test_the_clock_continues_after_the_wait_for_a_librarys_empty_queue(start, library):
+    async def reconcile():
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(library["next_message"](), 5)
+
+    op = start(reconcile, real_timeout=1.2)
+    op.settle()
+    assert results(op) == [("success", 5)]
+
+
+def test_a_failure_after_the_wait_for_a_library_names_the_option(start, library):
+    async def reconcile():
+        await library["next_message"]()
+
+    with pytest.raises(NotSettled, match=r"had waited for 1 s .* real_timeout=") as failure:
+        start(reconcile).settle()
+    assert "await it" not in str(failure.value)
 
 
 def test_endless_real_work_fails(start, server):

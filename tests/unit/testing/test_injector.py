@@ -583,9 +583,16 @@ def test_thread_that_blocks_in_real_time_raises_with_its_name(monkeypatch):
     op.add("webapps", "shop")
     with pytest.raises(RealSleep, match="blocks"):
         op.drain()
-    with pytest.raises(LeftRunning, match="blocks"):
-        op.close()
+    op.close()
     event.set()
+
+
+@pytest.mark.parametrize("count", [2, 3])
+def test_separate_handler_files_are_rejected_with_the_remedy(event_injector, replicas, handlers, count):
+    files = [handlers("opkit.reconcile(*THINGS)(lambda: None)", name=f"part{number}") for number in range(count)]
+    for make in (event_injector, replicas, FakeEventInjector, opkit.testing.ReplicaGroup):
+        with pytest.raises(TypeError, match=r"part1\.py.*as one list"):
+            make(*files)
 
 
 # Test frameworks.
