@@ -104,13 +104,6 @@ jobs:
           micromamba create -qy -p /opt/kube-1.20 --override-channels -c conda-forge kubernetes-server=1.20 etcd
           echo "KUBEBUILDER_ASSETS_OLDEST=/opt/kube-1.20/bin" >>"$GITHUB_ENV"
 
-      - name: Install a newer Python
-        if: matrix.step == 'newest'
-        run: |
-          # Only this name goes on PATH, so that python3 remains 3.11.
-          micromamba create -qy -p /opt/python --override-channels -c conda-forge python=3.13
-          ln -s /opt/python/bin/python3.13 /usr/local/bin/
-
       - name: Test
         run: |
           # The checkout belongs to the runner's user, and the container runs as root.
