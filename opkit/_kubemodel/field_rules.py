@@ -131,6 +131,11 @@ class TypeRules:
         self.merge_key = field.patch_key
         self.is_replaced = "replace" in field.patch
 
+    @property
+    def retains_keys(self) -> bool:
+        """Return whether kubectl lists an object's fields in `$retainKeys`, so that a patch removes the others."""
+        return "retainKeys" in self._field.patch
+
     def field(self, name: str) -> MergeRules:
         return self._below.get(name) or self.below(name) or _SCHEMALESS
 

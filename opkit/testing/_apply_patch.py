@@ -22,6 +22,8 @@ def apply_patch(endpoint: Endpoint, previous: Raw, manifest: Raw) -> tuple[Raw, 
 def _changes(old: Any, new: Raw, rules: TypeRules | None) -> Raw:
     old = old if isinstance(old, dict) and not (rules is not None and rules.is_replaced) else {}
     patch: Raw = dict.fromkeys(key for key in old if key not in new)
+    if rules is not None and rules.retains_keys and old != new:
+        patch["$retainKeys"] = list(new)
     for key, value in new.items():
         below = None if rules is None else rules.below(key)
         patch[key] = _changes(old.get(key), value, below) if isinstance(value, dict) else value

@@ -27,6 +27,7 @@ from opkit.testing._hooks import MethodCall
 from opkit.testing._load_once import ModuleNames
 from opkit.testing._observations import Records
 from opkit.testing._process import Process
+from opkit.testing._real_io.thread_pools import intercept_shutdown
 from opkit.testing._recorder import Recorder
 from opkit.testing._sleep import no_real_sleep
 from opkit.testing._sockets import LoopWithoutSockets, explained
@@ -218,6 +219,7 @@ class Harness(Records, abc.ABC):
 
     def _new_loop(self, seed: int) -> VirtualLoop:
         """Create a virtual-time event loop whose unhandled errors fail the test. It is closed when the test ends."""
+        intercept_shutdown()
         loop: VirtualLoop
         if self._real_io:
             from opkit.testing._real_io.loop import RealIOLoop

@@ -149,7 +149,8 @@ class Process:
         self._before = asyncio.all_tasks(loop)
         self._context = process_context()
         loop.begin_process(self._context)
-        self._had_work_at_stop: bool | None = None
+        self._has_finished_work = False
+        """Whether the process was an idle leader when it was asked to stop."""
         self._has_reported_tasks = False
         self._webhook_calls: set[asyncio.Task[Any]] = set()
         self._frozen: tuple[set[asyncio.Task[Any]], Callable[[], None]] | None = None
@@ -322,22 +323,17 @@ class Process:
 
     def begin_stop(self) -> None:
         """Ask the operator to stop gracefully, as SIGTERM does."""
-        self._had_work_at_stop = self._has_work()
-        self.operator.stop()
-
-    def _has_work(self) -> bool:
-        """Return whether a handler is running or due, apart from resyncs."""
-        if self._had_work_at_stop is not None:
-            return self._had_work_at_stop
         is_due = self.operator.next_due(ignoring=RESYNCS) is not None
-        return is_due or bool(self._loop.handler_calls) or bool(self.kopf_work())
+        has_work = is_due or self._loop.handler_calls or self.kopf_work()
+        self._has_finished_work = self.operator.leads and not has_work
+        self.operator.stop()
 
     def report_forgotten_tasks(self) -> None:
         """Fail the test if a task has crashed, and no handler of this process would have awaited it."""
         if not self._has_reported_tasks:
             self._has_reported_tasks = True
-            is_idle = not self._has_work()
-            self._loop.handler_tasks.report_crashes(lambda task: is_idle and not self._loop.is_library_task(task))
+            is_finished = self._has_finished_work and self.has_ended
+            self._loop.handler_tasks.report_crashes(lambda task: is_finished and not self._loop.is_library_task(task))
 
     def stop(self) -> None:
         """Stop the operator gracefully, as on SIGTERM, and wait for it."""

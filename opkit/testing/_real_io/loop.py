@@ -306,7 +306,11 @@ class RealIOLoop(VirtualLoop, asyncio.SelectorEventLoop):
     def _release(self) -> None:
         self._cleanups.enter_context(_ignoring_unclosed())
         # A blocking client may serve the next test too, as from a fixture or a module that the test imports.
-        self._has_unclosed_clients |= self.resources.release(only_async=self.is_test_over)
+        had_connections = self.resources.release(only_async=self.is_test_over)
+        self._has_unclosed_clients |= had_connections
+        # A pool's threads may hold connections that are now dead. Otherwise they are state that survives with the pool.
+        if self.is_test_over or not had_connections:
+            self._pools.release()
         for transport in list(self._transports.values()):
             if not transport.is_closing():
                 transport.abort()

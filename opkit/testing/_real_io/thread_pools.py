@@ -1,8 +1,8 @@
 """
 Run jobs in the thread pools that handlers pass to `run_in_executor`.
 
-Unlike in production, a pool can outlast its process, as in a library or a module that the test imports. Its threads
-stay with the first process that has used it or shut it down, and each other process gets an unused copy of the pool.
+Unlike in production, a pool can outlast its process, as in a library or a module that the test imports. It belongs
+to the first process that uses it or shuts it down. Until that one releases it, each other process gets an unused copy.
 
 This relies on private parts of `ThreadPoolExecutor`, which tests/unit/testing/test_asyncio_contract.py checks.
 """
@@ -56,11 +56,10 @@ class ThreadPools:
         self._started: dict[Job, ThreadPoolExecutor] = {}
         self._submitter: threading.Thread | None = None
         _trackers.add(self)
-        _intercept_shutdown()
 
     def current(self, pool: ThreadPoolExecutor) -> ThreadPoolExecutor:
         """Return a pool, or the calling process's copy if its threads belong to another process."""
-        process = current_process.get() or self.process
+        process = self._caller()
         if _owners.get(pool, process) is process:
             return pool
         if (pool, process) not in self._copies:
@@ -71,7 +70,7 @@ class ThreadPools:
 
     def claim(self, pool: ThreadPoolExecutor) -> ThreadPoolExecutor:
         """Give a pool to the calling process unless another one has it, and return the result of `current`."""
-        _owners.setdefault(pool, current_process.get() or self.process)
+        _owners.setdefault(pool, self._caller())
         return self.current(pool)
 
     def begin(self, pool: ThreadPoolExecutor, result: Future[Any], job: Job) -> None:
@@ -125,21 +124,26 @@ class ThreadPools:
         """Return whether a job of this loop is running or queued in a pool."""
         return pool in list(self._jobs.values())
 
+    def release(self) -> None:
+        """Leave the calling process's idle pools to the next one, unless they are shut down or broken."""
+        for pool, owner in list(_owners.items()):
+            if owner is self._caller() and not (pool._shutdown or pool._broken or self.has_jobs(pool)):
+                del _owners[pool]
+
+    def _caller(self) -> object:
+        return current_process.get() or self.process
+
     def close(self) -> None:
-        """End the threads of the copies, and leave the last process's pools to the next test if they are usable."""
+        """End the threads of the copies, and keep Python from waiting for unfinished jobs when it exits."""
         for pool in self._copies.values():
             pool.shutdown(wait=False, cancel_futures=True)
-        for pool, process in list(_owners.items()):
-            if process is self.process and not (pool._shutdown or pool._broken or self.has_jobs(pool)):
-                del _owners[pool]
-        for job in list(self._started):
-            # Python would wait for the thread when it exits.
-            concurrent.futures.thread._threads_queues.pop(job.thread, None)  # type: ignore[attr-defined]
+        for thread in {thread for pool in list(self._jobs.values()) for thread in pool._threads}:
+            concurrent.futures.thread._threads_queues.pop(thread, None)  # type: ignore[attr-defined]
         self._copies.clear()
 
 
 @functools.cache
-def _intercept_shutdown() -> None:
+def intercept_shutdown() -> None:
     """Wrap `ThreadPoolExecutor.shutdown`. The wrapper stays, because a test calls it while no event loop runs."""
     original = ThreadPoolExecutor.shutdown
 
@@ -148,6 +152,8 @@ def _intercept_shutdown() -> None:
         trackers = list(_trackers)
         if (calling := next((pools for pools in trackers if pools.is_calling()), None)) is not None:
             pool = calling.claim(pool)
+        elif (process := current_process.get()) is not None:  # without `real_io`, which a later test may have
+            _owners.setdefault(pool, process)
         # A job may need the event loop, which the caller blocks.
         original(pool, wait and not any(pools.has_jobs(pool) for pools in trackers), **options)
 

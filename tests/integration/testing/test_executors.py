@@ -2,17 +2,19 @@
 
 import asyncio
 import concurrent.futures.thread
-import contextlib
 import datetime
 import functools
 import os
 import pickle
 import re
+import socket
+import sqlite3
 import subprocess
 import sys
 import textwrap
 import threading
 from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
+from contextlib import ExitStack
 from unittest import mock
 
 import pytest
@@ -104,7 +106,7 @@ def test_a_pool_that_is_too_small_fails_the_test(start):
     async def reconcile():
         await asyncio.gather(run(pool, meeting.wait), run(pool, meeting.wait), return_exceptions=True)
 
-    with ThreadPoolExecutor(1) as pool, contextlib.ExitStack() as stack:
+    with ThreadPoolExecutor(1) as pool, ExitStack() as stack:
         stack.callback(meeting.abort)
         with pytest.raises(OpkitError, match=r"run \(test_executors.py:\d+\) has waited"):
             start(reconcile, real_timeout=0.3).drain()
@@ -156,7 +158,10 @@ def test_a_kill_during_a_request_blocks_no_pool(start, is_shared):
         assert op.exists("configmaps", "menu")
 
 
-def test_a_pool_outlasts_the_shutdown_handlers_of_other_processes(registry, event_injector, replicas):
+@pytest.mark.parametrize("first_has_real_io", [False, True])
+def test_a_pool_outlasts_the_shutdown_handlers_of_other_processes(
+    registry, event_injector, replicas, first_has_real_io
+):
     pool, calls = ThreadPoolExecutor(1), []
 
     @opkit.shutdown(registry=registry)
@@ -167,7 +172,7 @@ def test_a_pool_outlasts_the_shutdown_handlers_of_other_processes(registry, even
     async def reconcile():
         await run(pool, calls.append, "called")
 
-    with event_injector(registry, real_io=True) as op:
+    with event_injector(registry, real_io=first_has_real_io) as op:
         op.drain()
     with event_injector(registry, real_io=True) as op:
         op.add("shops", "a")
@@ -206,10 +211,8 @@ def test_a_function_that_never_returns_lets_python_exit():
 
 
 @pytest.mark.parametrize("kill", [False, True])
-@pytest.mark.parametrize(
-    ("place", "real_io"),
-    [("handler", False), ("handler", True), ("to_thread", False), ("to_thread", True), ("pool", True)],
-)
+@pytest.mark.parametrize("real_io", [False, True])
+@pytest.mark.parametrize("place", ["handler", "to_thread"])
 def test_a_restart_gives_handlers_new_threads(start, place, real_io, kill):
     local, counts = threading.local(), []
 
@@ -218,14 +221,49 @@ def test_a_restart_gives_handlers_new_threads(start, place, real_io, kill):
         counts.append(local.calls)
 
     async def reconcile():
-        await (run(pool, count) if place == "pool" else asyncio.to_thread(count))
+        await asyncio.to_thread(count)
 
-    with ThreadPoolExecutor(1) as pool:
-        op = start(count if place == "handler" else reconcile, "ab", real_io=real_io)
+    op = start(count if place == "handler" else reconcile, "ab", real_io=real_io)
+    op.drain()
+    op.restart(kill=kill)
+    op.drain()
+    assert counts == [1, 2, 1, 2]
+
+
+@pytest.mark.parametrize("kill", [False, True])
+@pytest.mark.parametrize("is_in_pool", [False, True])
+def test_a_library_with_a_connection_for_each_thread_reconnects(start, is_in_pool, kill):
+    local = threading.local()
+
+    def send():
+        if not hasattr(local, "connection"):
+            local.connection = stack.enter_context(socket.create_connection(server.getsockname()))
+        local.connection.sendall(b"hello")
+
+    async def reconcile():
+        await run(pool, send)
+
+    with socket.create_server(("127.0.0.1", 0)) as server, ThreadPoolExecutor(1) as pool, ExitStack() as stack:
+        op = start(reconcile if is_in_pool else send)
         op.drain()
         op.restart(kill=kill)
         op.drain()
-    assert counts == [1, 2, 1, 2]
+    assert errors(op) == [None, None]
+
+
+def test_a_surviving_pool_without_connections_keeps_its_thread(start):
+    connect = functools.cache(lambda: sqlite3.connect(":memory:"))
+
+    async def reconcile():
+        await run(pool, lambda: connect().execute("SELECT 1").close())
+
+    with ThreadPoolExecutor(1) as pool:
+        op = start(reconcile)
+        op.drain()
+        op.restart(kill=True)
+        op.drain()
+        pool.submit(lambda: connect().close()).result()
+    assert errors(op) == [None, None]
 
 
 # Process pools

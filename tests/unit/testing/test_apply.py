@@ -68,6 +68,13 @@ def test_lists_of_a_built_in_kind_are_merged_by_their_keys(op):
     assert sorted(stored.metadata["finalizers"]) == ["example.com/new", "example.com/other"]
 
 
+def test_a_new_strategy_replaces_the_defaults_of_the_old_one(op):
+    manifest = pods({"name": "web", "image": "web:1"})
+    op.apply(manifest)
+    op.apply({**manifest, "spec": {**manifest["spec"], "strategy": {"type": "Recreate"}}})
+    assert op.get("deployments", "a").spec["strategy"] == {"type": "Recreate"}
+
+
 PORTS = [{"name": protocol.lower(), "port": 53, "protocol": protocol} for protocol in ("TCP", "UDP")]
 SERVICE = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "a"}, "spec": {"ports": PORTS}}
 NAMESPACE = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "a"}}

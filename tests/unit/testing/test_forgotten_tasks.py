@@ -2,6 +2,7 @@
 
 import asyncio
 import gc
+import itertools
 
 import pytest
 
@@ -74,14 +75,34 @@ async def in_the_memo(memo):
     memo.task = asyncio.create_task(crash())
 
 
-@pytest.mark.parametrize("ending", ["close", "stop", "kill"])
-@pytest.mark.parametrize("handler", [in_a_cycle, in_a_cycle_while_busy, unreferenced, in_the_memo])
+@pytest.mark.parametrize(
+    ("handler", "ending"),
+    [
+        *itertools.product([in_a_cycle, in_a_cycle_while_busy, unreferenced], ["close", "stop", "kill"]),
+        (in_the_memo, "close"),
+    ],
+)
 def test_a_crash_fails_the_test(start, handler, ending):
     op = start(handler)
     if ending != "close":
         restart(op, ending == "kill")
     with pytest.raises(RuntimeFailed, match="the notification is lost"):
         op.close()
+
+
+def test_a_kill_or_a_standby_excuses_a_task_that_a_handler_would_await(replicas):
+    registry = opkit.Registry()
+    opkit.startup(registry=registry)(in_the_memo)
+
+    @opkit.reconcile(SHOPS, registry=registry)
+    async def reconcile(memo, patch):
+        patch.status["error"] = str(memo.task.exception())
+
+    with replicas(registry, n=3) as group:
+        shop = group.add("shops", "a")
+        group.settle()
+        next(replica for replica in group if replica is not group.leader).kill()
+        assert group.get(shop).status == {"error": "the notification is lost"}
 
 
 def test_a_crash_of_a_startup_handlers_task_fails_the_test(start):
