@@ -16,6 +16,9 @@ def number_in(variable, pattern, expected):
 IS_FULL = bool(number_in("OPKIT_TEST_FULL", "[01]", "0 or 1"))
 SEED = number_in("OPKIT_TEST_SEED", "[0-9]+", "a whole number such as 7")
 
+RELEASE_ONLY = (pytest.mark.full, pytest.mark.exhaustive)
+"""The marks of a case that neither the short run nor `.ci/run full` has."""
+
 
 def cases(full):
     """Return the number of cases for this run: `full`, or a quarter of it but at least two."""

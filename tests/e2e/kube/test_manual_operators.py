@@ -9,11 +9,23 @@ from packaging.specifiers import SpecifierSet
 
 from tests.e2e.requirements import kube_version
 from tests.support import ROOT
+from tests.support.sizes import exhaustive
 from tests.support.transcripts import File, steps
 
 from .installation import SAMPLES, Site
 
 pytestmark = [pytest.mark.full, pytest.mark.smoke]
+
+SAMPLES_FOR_ANY_VERSION = [
+    "webapp",
+    "addon",
+    "configmap_mirror",
+    "from_kopf",
+    "minimal",
+    "route_proxy",
+    "with_kubernetes_client",
+    "with_pykube",
+]
 
 
 def opkit(*arguments):
@@ -26,10 +38,10 @@ def opkit(*arguments):
     ("page", "handlers", "manifest"),
     [
         ("tutorial.md", "handlers.py", "sample.yaml"),
-        ("guides/children.md", "handlers.py", "shop.yaml"),
-        ("guides/children.md", "storage.py", "shop.yaml"),
-        ("guides/external-services.md", "handlers.py", "photos.yaml"),
-        ("guides/local-development.md", "handlers.py", "shop.yaml"),
+        pytest.param("guides/children.md", "handlers.py", "shop.yaml", marks=pytest.mark.exhaustive),
+        pytest.param("guides/children.md", "storage.py", "shop.yaml", marks=pytest.mark.exhaustive),
+        pytest.param("guides/external-services.md", "handlers.py", "photos.yaml", marks=pytest.mark.exhaustive),
+        pytest.param("guides/local-development.md", "handlers.py", "shop.yaml", marks=pytest.mark.exhaustive),
         ("guides/typed-resources.md", "handlers.py", "shop.yaml"),
     ],
 )
@@ -50,9 +62,9 @@ def test_the_operator_of_a_page_reconciles_its_example(own_server, tmp_path, mon
 @pytest.mark.parametrize(
     "sample",
     [
-        "addon",
-        *("configmap_mirror", "from_kopf", "minimal", "route_proxy", "webapp", "with_kubernetes_client", "with_pykube"),
-        *(pytest.param(sample, marks=pytest.mark.kube_version(">=1.25")) for sample in ("buckets", "database")),
+        *exhaustive(SAMPLES_FOR_ANY_VERSION, keep=slice(1)),
+        pytest.param("buckets", marks=[pytest.mark.kube_version(">=1.25"), pytest.mark.exhaustive]),
+        pytest.param("database", marks=pytest.mark.kube_version(">=1.25")),
     ],
 )
 def test_a_new_cluster_accepts_the_manifests_in_the_order_of_the_readme(own_server, monkeypatch, sample):

@@ -9,11 +9,11 @@ from pathlib import Path
 import pytest
 
 from tests.support import ROOT
-from tests.support.sizes import IS_FULL
+from tests.support.sizes import RELEASE_ONLY
 
 CORPUS = Path(__file__).with_name("corpus")
 
-# The start of each bug's first report. The short run takes the first bug of each pattern.
+# The start of each bug's first report. Only `.ci/run release` takes more than the first bug of each pattern.
 REPORTS = {
     "intermediate": {
         "credentials": r"killed after creating Secret orders \(\w+\.py:18\): ConfigMap orders is never created",
@@ -69,10 +69,11 @@ RENAMED = {
 }
 
 
-@pytest.fixture(params=["plain", pytest.param("renamed", marks=[pytest.mark.full, pytest.mark.exhaustive])])
+@pytest.fixture(params=["plain", pytest.param("renamed", marks=RELEASE_ONLY)])
 def corpus(request, tmp_path, monkeypatch):
     """Return the directory of the corpus, or of a copy with the newest defaults and with misleading words."""
     if request.param == "plain":
+        monkeypatch.setenv("PYTEST_ADDOPTS", "--old-defaults")  # here, the subprocess loads tests/conftest.py
         return CORPUS
     monkeypatch.setenv("CORPUS_DEFAULTS", "1")
     for file in CORPUS.glob("*.py"):
@@ -109,9 +110,10 @@ def search(tmp_path, *arguments):
     return failures, done.stdout
 
 
+@pytest.mark.parametrize("bugs", [slice(1), pytest.param(slice(1, None), marks=RELEASE_ONLY)], ids=["first", "others"])
 @pytest.mark.parametrize("pattern", REPORTS)
-def test_each_seeded_bug_is_found_and_no_twin_fails(tmp_path, corpus, pattern):
-    reports = list(REPORTS[pattern].items())[: None if IS_FULL else 1]
+def test_each_seeded_bug_is_found_and_no_twin_fails(tmp_path, corpus, pattern, bugs):
+    reports = list(REPORTS[pattern].items())[bugs]
     failures, output = search(tmp_path, *(f"{corpus}/cases.py::test_{pattern}_{name}" for name, _ in reports))
     assert "not searched" not in output
     for name, report in reports:
@@ -125,19 +127,19 @@ def test_opkit_prevents_these_stale_state_bugs(tmp_path, corpus):
     assert list(failures.values()) == [None] * 4 and "attempts in 4 tests" in output, output
 
 
-def test_correct_operators_pass(tmp_path, corpus):
-    failures, output = search(tmp_path, corpus / "correct.py", "-k", "test" if IS_FULL else "random or calls or phases")
+def common_and_others(common):
+    """Run a test on the corpus's tests that match an expression for `-k`, and in `.ci/run release` also on the rest."""
+    others = pytest.param(f"not ({common})", marks=RELEASE_ONLY)
+    return pytest.mark.parametrize("selection", [common, others], ids=["common", "others"])
+
+
+@common_and_others("random or calls or phases")
+def test_correct_operators_pass(tmp_path, corpus, selection):
+    failures, output = search(tmp_path, corpus / "correct.py", "-k", selection)
     assert not any(failures.values()) and f"attempts in {len(failures)} tests: 0 failed" in output, output
 
 
-@pytest.mark.parametrize(
-    "selection",
-    [
-        "nested_helpers or respx or plain_list",
-        pytest.param("not (nested_helpers or respx or plain_list)", marks=pytest.mark.full),
-    ],
-    ids=["common", "others"],
-)
+@common_and_others("nested_helpers or respx or plain_list")
 def test_repeats_pass_and_lost_or_different_calls_are_found_in_any_style(tmp_path, corpus, selection):
     failures, output = search(tmp_path, corpus / "styles.py", "-k", selection)
     found = {test for test, failure in failures.items() if failure and "--opkit-replay" in failure}

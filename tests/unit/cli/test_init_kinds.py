@@ -8,6 +8,7 @@ import pytest
 import yaml
 
 from opkit._registry.declarations.arguments import ARGUMENTS
+from tests.support.sizes import RELEASE_ONLY
 
 TEMPLATES = pytest.mark.parametrize("options", [(), ("--plain",)], ids=["typed", "plain"])
 
@@ -22,13 +23,15 @@ MEANINGFUL = [
     *("Pod", "Event", "Secret", "Service", "Node", "Job", "Endpoints", "CustomResourceDefinition"),  # built-in
     "L" + "o" * 57 + "g",
 ]
+# `.ci/run full` has a handler argument, a keyword, a name in a template, a YAML value and a built-in kind.
+IN_FULL_RUN = {"Spec", "Class", "Field", "On", "Pod"}
 KINDS = [
     "Cluster",
     "None",
     "Role",
     "CronJob",
     "Deployment",
-    *(pytest.param(kind, marks=pytest.mark.full) for kind in MEANINGFUL),
+    *(pytest.param(kind, marks=pytest.mark.full if kind in IN_FULL_RUN else RELEASE_ONLY) for kind in MEANINGFUL),
 ]
 
 
@@ -66,7 +69,7 @@ def test_project_reconciles_its_sample(create, opkit_command, event_injector, ki
 @TEMPLATES
 @pytest.mark.parametrize(
     "kind",
-    ["Postgres", *(pytest.param(kind, marks=pytest.mark.full) for kind in ("Redis", "Cache", "Cookie", "Proxy"))],
+    ["Postgres", *(pytest.param(kind, marks=RELEASE_ONLY) for kind in ("Redis", "Cache", "Cookie", "Proxy"))],
 )
 def test_operator_has_one_name_in_all_files(create, opkit_command, kind, options):
     create("--kind", kind, *options)

@@ -14,6 +14,7 @@ _FREE_WORDS = re.compile(
     r"\b(title|shards|period|hosts|spare|exposed|users|version|mode|persistent|scaled|auth|paused"
     r"|Hello|daily|app(?=:)|web|login|license|settings|TooLarge)\b"
 )
+UNCHANGED = r"\1"
 
 CASES = [
     *((case, (), []) for case in test_correct_operators.CASES),
@@ -31,17 +32,27 @@ def renamed(case, replacement):
     return namespace[case.__name__]
 
 
-def replacements_for(case):
-    """Return the replacement that changes nothing, and others if the case has free words."""
-    has_free_words = _FREE_WORDS.search(inspect.getsource(case))
-    return [r"\1", "pause", "fail", "invalid", r"\1pausefailinvalid"] if has_free_words else [r"\1"]
+def variants():
+    """Yield each case unchanged, and with other words if it has free ones."""
+    for case, *rest in CASES:
+        yield case, *rest, UNCHANGED
+        if _FREE_WORDS.search(inspect.getsource(case)):
+            yield from ((case, *rest, words) for words in ("pause", "fail", "invalid", r"\1pausefailinvalid"))
+
+
+def marked(number, variant):
+    """Return a variant with its marks. The cases' own tests run them unchanged with the newest defaults."""
+    marks = [pytest.mark.old_defaults] if variant[-1] == UNCHANGED else []
+    if number % 13:  # a prime, so that `.ci/run full` has each replacement
+        marks.append(pytest.mark.exhaustive)
+    return pytest.param(*variant, marks=marks)
 
 
 @pytest.mark.parametrize(
-    ("case", "arguments", "checks", "replacement"),
-    [(case, *rest, replacement) for case, *rest in CASES for replacement in replacements_for(case)],
+    ("case", "arguments", "checks", "replacement"), [marked(*numbered) for numbered in enumerate(variants())]
 )
 @pytest.mark.full(keep=2)
 def test_the_verdict_stays(event_injector, case, arguments, checks, replacement):
-    op, example = renamed(case, replacement)(functools.partial(start, event_injector, defaults="0.4"), *arguments)
+    make = functools.partial(start, event_injector, defaults=None if replacement == UNCHANGED else "0.4")
+    op, example = renamed(case, replacement)(make, *arguments)
     assert failed_checks(op, example) == checks
