@@ -132,8 +132,9 @@ def pytest_runtest_protocol(item):
     """
     if not item.path.is_relative_to(Path(__file__).parent):  # the samples run as they do for users
         return (yield)
+    is_compat = item.path.parent.name == "compat"  # the programs of releases run as they do for users
     with pytest.MonkeyPatch.context() as patch:
-        if not (item.get_closest_marker("old_defaults") or item.config.getoption("--old-defaults")):
+        if not (is_compat or item.get_closest_marker("old_defaults") or item.config.getoption("--old-defaults")):
             patch.setattr(compiler, "compile_defaults", newest_unless_declared)
         patch.setattr(frames, "keeps_variables", not item.get_closest_marker("hidden_variables"))
         return (yield)

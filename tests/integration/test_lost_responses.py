@@ -24,7 +24,7 @@ def json_patch(cluster, name, version):
 
 
 async def adopt(cluster, name, version):
-    await cluster.apply(labelled(name, version), owner=await cluster.get("configmaps", "parent"))
+    await cluster.apply(labelled(name, version), owner=await cluster.get("configmaps", "parent"), adopt=True)
 
 
 WRITES = {

@@ -3,6 +3,7 @@
 import pytest
 
 from tests.integration import test_database_sample as database
+from tests.support.defaults import DEFAULTS
 from tests.support.sizes import exhaustive
 from tests.unit.leaderelection import test_randomized as leases
 from tests.unit.leaderelection.operators import test_cold as partial_cache
@@ -12,7 +13,6 @@ from tests.unit.runtime.invariants import test_invariants as invariants
 from tests.unit.runtime.invariants import test_restores as restores
 from tests.unit.runtime.invariants import test_second_client as second_client
 from tests.unit.runtime.invariants import test_two_teams as two_teams
-from tests.unit.runtime.invariants.world import DEFAULTS
 from tests.unit.testing import test_invariants as runtime
 from tests.unit.testing import test_random_faults as one_replica
 from tests.unit.workqueue.backends import test_randomized as shared_queue
@@ -95,6 +95,7 @@ def test_features(seed, defaults, caplog):
 
 
 @pytest.mark.parametrize("seed", invariant_seeds(300, in_unit_tier=len(restores.SEEDS)))
+@pytest.mark.old_defaults
 def test_restores(seed, caplog):
     restores.test_ownership_survives_restores_and_reinstallations(seed, None, caplog)
 

@@ -11,13 +11,14 @@ from kubernetes.client import ApiClient, CoreV1Api, V1Deployment, V1EnvVar
 import opkit
 from tests.e2e.kube.conftest import GROUP, Things
 from tests.support.client import Api, eventually
+from tests.support.defaults import DEFAULTS
 
 pytestmark = [pytest.mark.rule("7.34"), pytest.mark.full]
 
 ROUNDS = 200
 
 
-@pytest.fixture(params=[None, "0.4"])
+@pytest.fixture(params=DEFAULTS)
 def new_registry(request):
     """Return a function that creates a registry, with the older or the newer defaults."""
 

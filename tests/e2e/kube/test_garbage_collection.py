@@ -32,6 +32,7 @@ def config(name, value):
 @pytest.mark.rule("7.29", "7.30")
 @pytest.mark.parametrize("writer", ["finalizer", "run in progress"])
 @pytest.mark.parametrize("policy", ["Orphan", "Background", "Foreground"])
+@pytest.mark.old_defaults  # the handler writes to someone else's claim
 def test_only_an_orphan_deletion_keeps_the_children(site, registry, tmp_path, writer, policy):
     (server, api), resume = site, threading.Event()
     things = Things(api, unique("test"))

@@ -243,6 +243,7 @@ def test_a_retention_ends_only_if_the_owners_policy_is_current(site, monkeypatch
 
 @pytest.mark.rule("25.3", "25.4")
 @pytest.mark.parametrize("export_options", [[], ["--show-managed-fields"]], ids=["plain", "with managedFields"])
+@pytest.mark.old_defaults  # the original is from before `use_defaults`
 def test_a_clone_in_other_namespaces_owns_only_its_own_children(scenario, site, monkeypatch, export_options):
     originals = scenario.stored()
     with scenario.operator("old", "0.4"):

@@ -5,6 +5,8 @@ import signal
 
 import pytest
 
+from tests.support.defaults import old_defaults
+
 pytest_plugins = ["pytester"]
 
 HANDLERS = """
@@ -354,7 +356,7 @@ def test_excused_assertions_are_counted_and_listed(session):
     ("name", "outcome", "line"),
     [
         ("buckets", "failed", "Items repeat or change places in buckets. *opkit.testing.CallLog."),
-        ("calls", "passed", "these lists may repeat because of their names*"),
+        old_defaults("calls", "passed", "these lists may repeat because of their names*"),
     ],
 )
 def test_repeats_in_a_plain_list_are_reported_or_warned_about(session, name, outcome, line):
@@ -498,6 +500,7 @@ def test_a_timeout_in_a_handler_fails_the_test(pytester, option):
     result.stdout.fnmatch_lines(["not searched to the end*", "  test_it.py::test_it"])
 
 
+@pytest.mark.old_defaults
 def test_the_summary_names_an_ignored_path_that_matches_nothing(session):
     result = session(marked("opkit_faults(ignore=['type', 'metadata.genration'], limit=1)"), fixed=True)
     result.assert_outcomes(passed=1)

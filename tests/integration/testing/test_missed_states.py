@@ -66,6 +66,7 @@ def full(*values):
         full({"size": 2}, {"conditions": [{"type": "Ready", "status": "True", "message": "It runs fail:1."}]}),
     ],
 )
+@pytest.mark.old_defaults
 def test_unrelated_text_hides_no_bug(search, edit, status):
     search(edit, status).stdout.fnmatch_lines([FOUND, "1 attempt in 1 test: 1 failed, 0 skipped"])
 
@@ -98,6 +99,7 @@ GUESSES = pytest.mark.parametrize(
 
 
 @GUESSES
+@pytest.mark.old_defaults
 def test_a_skip_names_its_rule_and_evidence(search, edit, status, rule, evidence):
     result = search(edit, status)
     result.assert_outcomes(passed=1)
@@ -113,7 +115,9 @@ def test_with_the_defaults_a_finding_suggests_a_checkpoint(search, edit, status,
     result.stdout.fnmatch_lines([FOUND, "*call op.checkpoint() before the test changes Shop books (test_it.py:21)."])
 
 
-@pytest.mark.parametrize("uses_defaults", [True, full(False)])
+@pytest.mark.parametrize(
+    "uses_defaults", [True, pytest.param(False, marks=[pytest.mark.full, pytest.mark.old_defaults])]
+)
 def test_the_operator_never_misses_a_checkpoint(search, uses_defaults):
     result = search(NEW_IMAGE, {}, uses_defaults, step="checkpoint")
     result.assert_outcomes(passed=1)

@@ -10,6 +10,7 @@ import yaml
 import opkit
 from opkit._cli.manifests.manifests import MARK
 from opkit.testing._crds import permissive_crd
+from tests.support.defaults import old_defaults
 
 pytestmark = pytest.mark.rule("18.11")
 
@@ -43,7 +44,7 @@ EVIDENCE = pytest.mark.parametrize(
 
 @EVIDENCE
 @pytest.mark.parametrize("command", ["check", "generate"])
-@pytest.mark.parametrize("defaults", ["", DEFAULTS])
+@pytest.mark.parametrize("defaults", [old_defaults(""), DEFAULTS])
 def test_a_command_asks_for_the_option(write, opkit_command, primary, files, command, defaults):
     write(files, handlers=handlers("", primary, defaults))
     result = opkit_command(command)
@@ -52,6 +53,7 @@ def test_a_command_asks_for_the_option(write, opkit_command, primary, files, com
 
 
 @EVIDENCE
+@pytest.mark.old_defaults
 def test_a_test_asks_for_the_option(write, folder, event_injector, caplog, primary, files):
     write(files, lenient=handlers("", primary), strict=handlers("", primary, DEFAULTS))
     event_injector(folder / "lenient.py").drain()

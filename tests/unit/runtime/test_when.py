@@ -419,6 +419,7 @@ def test_a_raising_event_filter_still_accepts_the_event(event_injector, registry
 
 
 @pytest.mark.rule("25.1")
+@pytest.mark.old_defaults
 def test_a_raising_condition_names_the_declaration_once(event_injector, registry, caplog):
     opkit.reconcile(*PRIMARY, when=has_opted_in, registry=registry)(lambda: None)
     op = event_injector(registry)

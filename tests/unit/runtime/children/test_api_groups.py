@@ -3,6 +3,7 @@
 import pytest
 
 import opkit
+from tests.support.defaults import old_defaults
 
 pytestmark = pytest.mark.rule("7.30", "7.37")
 
@@ -55,7 +56,9 @@ def restore_child(op, *, namespace="default", operator="opkit", kind="Database.p
 
 
 @each_method
-@pytest.mark.parametrize("options", [{}, {"adopt": None, "is_declared": True}], ids=["adopt=False", "0.4"])
+@pytest.mark.parametrize(
+    "options", [old_defaults({}), {"adopt": None, "is_declared": True}], ids=["adopt=False", "0.4"]
+)
 @pytest.mark.full(keep=2)
 def test_only_an_owner_in_the_same_group_gets_an_orphan(start, method, options):
     op = start(method, **options)

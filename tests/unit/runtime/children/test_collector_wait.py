@@ -236,6 +236,7 @@ def test_a_long_wait_gets_a_warning_whose_remedy_works(event_injector, registry,
     assert len(started) == 1
 
 
+@pytest.mark.old_defaults
 def test_without_the_new_defaults_a_mutual_wait_ends(event_injector, registry, finalizer, caplog):
     @finalizer
     async def release(cluster, body):

@@ -5,6 +5,7 @@ import copy
 import pytest
 
 import opkit
+from tests.support.defaults import old_defaults
 
 pytestmark = pytest.mark.rule("25.3")
 
@@ -83,7 +84,7 @@ def test_someone_elses_object_is_left_alone(start, method):
 
 
 @each_method
-@pytest.mark.parametrize("is_declared", [False, True])
+@pytest.mark.parametrize("is_declared", [old_defaults(False), True])
 @pytest.mark.parametrize("adopt", [False, True])
 @pytest.mark.full(keep=6)
 def test_an_explicit_argument_wins_without_a_warning(start, method, is_declared, adopt, caplog):
@@ -126,6 +127,7 @@ def test_an_apply_keeps_the_origin_of_a_synced_child(start, registry, manager):
 @each_method
 @pytest.mark.parametrize("state", ["created", "adopted", "released"])
 @pytest.mark.full(keep=4)
+@pytest.mark.old_defaults
 def test_adding_the_declaration_rewrites_no_child(start, registry, method, state):
     op = start(method, is_declared=False)
     if state == "adopted" and method != "create_only":
@@ -159,7 +161,7 @@ def test_a_restart_sends_no_apply(start, method):
 
 
 @each_owning_method
-@pytest.mark.parametrize("case", ["declared", "recreated owner", "clone", "adopt=False", "adopt=True"])
+@pytest.mark.parametrize("case", ["declared", "recreated owner", "clone", old_defaults("adopt=False"), "adopt=True"])
 @pytest.mark.full(keep=6)
 def test_a_released_child_stays_released_when_its_annotations_are_rolled_back(start, method, case):
     op = start(method, adopt={"adopt=False": False, "adopt=True": True}.get(case), is_declared=case != "adopt=False")
@@ -265,6 +267,7 @@ def test_a_clone_never_gets_the_originals_child(start, target, adopt):
 
 @pytest.mark.rule("25.1")
 @pytest.mark.parametrize("method", ["sync", "create_only", "apply"])
+@pytest.mark.old_defaults
 def test_an_existing_object_names_the_declaration_once(start, method, caplog):
     op = start(method, is_declared=False)
     add_app(op, "a", "empty")
@@ -279,6 +282,7 @@ def test_an_existing_object_names_the_declaration_once(start, method, caplog):
 @pytest.mark.parametrize(
     ("method", "adopt", "count"), [("sync", False, 1), ("create_only", None, 1), ("sync", None, 0)]
 )
+@pytest.mark.old_defaults
 def test_a_clone_names_the_declaration_if_it_does_not_get_its_child(start, method, adopt, count, caplog):
     op = start(method, adopt=adopt, is_declared=False)
     add_app(op)

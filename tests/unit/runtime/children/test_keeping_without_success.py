@@ -6,6 +6,7 @@ import pydantic
 import pytest
 
 import opkit
+from tests.support.defaults import DEFAULTS
 from tests.unit.runtime.children.test_keeping import CLAIM
 from tests.unit.runtime.children.test_shapes import APPS, deployment, manifest
 from tests.unit.workqueue.backends.group import Group
@@ -55,7 +56,7 @@ def declare(registry, write=WRITES["sync"], **watch):
         await write(cluster, body, secondary)
 
 
-@pytest.fixture(params=[None, "0.4"])
+@pytest.fixture(params=DEFAULTS)
 def start(request, registry, event_injector):
     """Return a function that starts an operator with one worker, whose App has a claim and then gets a state."""
 

@@ -60,6 +60,7 @@ def test_a_retained_child_in_an_ordinary_one_is_rejected(start, groups, containe
 
 
 @pytest.mark.rule("7.30")
+@pytest.mark.old_defaults
 def test_a_program_without_defaults_gets_one_warning(start, caplog):
     op = start([NAMESPACE, opkit.retain(SECRET)], defaults=None)
     op.settle()

@@ -7,6 +7,7 @@ import logging
 import pytest
 
 import opkit
+from tests.support.defaults import DEFAULTS
 from tests.support.immutable_cases import KEPT, OWNS, REPLACED, binding, claim, config, database, job, workload
 
 pytestmark = pytest.mark.rule("13.34")
@@ -67,7 +68,7 @@ class Scene:
         return {**body, "metadata": {key: body["metadata"][key] for key in ("name", "labels", "annotations")}}
 
 
-@pytest.fixture(params=[None, "0.4"])
+@pytest.fixture(params=DEFAULTS)
 def scene(request, registry, event_injector):
     if request.param:
         opkit.use_defaults(request.param, registry)

@@ -170,6 +170,7 @@ def history(seed):
 @pytest.mark.rule("7.25")
 @pytest.mark.parametrize("seed", seeds(40))
 @pytest.mark.full(keep=2)
+@pytest.mark.old_defaults  # odd seeds declare the newest
 def test_shapes_skip_exactly_what_the_full_comparison_skips(seed, monkeypatch, mocker):
     skip = mocker.spy(Executor, "skip")
     with_shapes = history(seed)

@@ -3,6 +3,7 @@
 import pytest
 
 import opkit
+from tests.support.defaults import DEFAULTS, old_defaults
 from tests.unit.runtime.external.support import (
     APPS,
     create,
@@ -93,10 +94,10 @@ def test_a_failed_list_is_retried_with_its_reason(start, service, status, namesp
     [
         ("deleted", "imported", "0.4", "deleted"),
         ("unreadable", "created", "0.4", "deleted"),
-        ("unreadable", "imported", None, "kept"),
-        ("exists", "created", None, "deleted"),
+        old_defaults("unreadable", "imported", None, "kept"),
+        old_defaults("exists", "created", None, "deleted"),
         ("exists", "created", "0.4", "waits"),
-        ("exists", "imported", None, "waits"),
+        old_defaults("exists", "imported", None, "waits"),
     ],
 )
 @pytest.mark.full(keep=2)
@@ -119,7 +120,7 @@ def test_a_namespace_that_stays_forbidden(start, service, forbid_trial, mocker, 
 
 
 @pytest.mark.rule("24.14")
-@pytest.mark.parametrize(("defaults", "restarts"), [(None, False), ("0.4", True)])
+@pytest.mark.parametrize(("defaults", "restarts"), [old_defaults(None, False), ("0.4", True)])
 def test_a_resource_that_was_handed_to_a_forbidden_namespace_is_kept(start, service, forbid_trial, defaults, restarts):
     op = start(defaults=defaults, namespaces=TWO_NAMESPACES)
     op.fail("get", "namespaces").times(100, status=403)
@@ -164,7 +165,9 @@ def test_a_404_allows_a_deletion_only_if_the_crd_is_gone(with_delete_handler, se
 @pytest.mark.rule("24.15")
 @pytest.mark.parametrize("interval", [0, 120])
 @pytest.mark.parametrize(
-    "options", [{}, {"selector": "!other", "defaults": "0.4"}, {"namespaces": TWO_NAMESPACES}], ids=str
+    "options",
+    [old_defaults({}), {"selector": "!other", "defaults": "0.4"}, old_defaults({"namespaces": TWO_NAMESPACES})],
+    ids=str,
 )
 @pytest.mark.full(keep=2)
 def test_adopting_and_deleting_one_by_one_lists_few_objects(start, service, mocker, interval, options):
@@ -332,7 +335,7 @@ def test_an_overwritten_id_needs_the_same_evidence_as_any_deletion(start, servic
 
 
 @pytest.mark.rule("24.12")
-@pytest.mark.parametrize("defaults", [None, "0.4"])
+@pytest.mark.parametrize("defaults", DEFAULTS)
 def test_a_run_that_becomes_outdated_during_the_list_adopts_nothing(start, service, defaults):
     service.create("wrong")
     right = service.create("right")

@@ -5,6 +5,7 @@ import re
 import pytest
 
 import opkit
+from tests.support.defaults import DEFAULTS, old_defaults
 from tests.unit.runtime.external.support import (
     APPS,
     KEY,
@@ -17,7 +18,7 @@ from tests.unit.runtime.external.support import (
     warnings,
 )
 
-with_both_defaults = pytest.mark.parametrize("defaults", [None, "0.4"])
+with_both_defaults = pytest.mark.parametrize("defaults", DEFAULTS)
 
 
 def restore_elsewhere(start, defaults, **spec):
@@ -53,6 +54,7 @@ def test_removing_the_record_hands_nothing_over(start, service, spec, is_reconci
 
 @pytest.mark.rule("2.6", "24.10")
 @pytest.mark.parametrize("is_reconciled", [False, True])
+@pytest.mark.old_defaults
 def test_without_the_defaults_removing_the_record_is_a_handover_with_a_warning(start, service, is_reconciled):
     op, app = restore_elsewhere(start, None)
     annotate(op, app, None)
@@ -218,7 +220,7 @@ def test_clearing_an_imported_id_warns_of_the_second_resource(start, service, de
 
 
 @pytest.mark.rule("24.10", "25.8")
-@pytest.mark.parametrize(("defaults", "reason"), [(None, "Imported"), ("0.4", "Unconfirmed")])
+@pytest.mark.parametrize(("defaults", "reason"), [old_defaults(None, "Imported"), ("0.4", "Unconfirmed")])
 def test_a_lost_response_does_not_lose_the_warning(start, defaults, reason):
     op, app = restore_elsewhere(start, defaults)
     op.fail("patch", "apps").reply_lost()

@@ -7,6 +7,7 @@ import kubernetes_asyncio
 import pytest
 
 import opkit
+from tests.support.defaults import old_defaults
 
 APPS = "apps.v1.example.com"
 
@@ -81,7 +82,7 @@ def test_a_cleanup_is_reported_and_times_out(event_injector, registry, caplog, d
 
 
 @pytest.mark.rule("25.5")
-@pytest.mark.parametrize(("is_declared", "count"), [(False, 1), (True, 2)])
+@pytest.mark.parametrize(("is_declared", "count"), [old_defaults(False, 1), (True, 2)])
 def test_a_poll_for_all_objects_times_out(event_injector, registry, caplog, is_declared, count):
     polls = []
     if is_declared:
@@ -112,6 +113,7 @@ def test_a_long_run_names_the_line_of_an_async_generator(event_injector, registr
 
 @pytest.mark.rule("25.1", "25.7")
 @pytest.mark.parametrize(("handler", "line"), [(hang, "await asyncio.sleep(1e6)"), (hang_in_thread, "cluster.list(")])
+@pytest.mark.old_defaults
 def test_each_long_run_says_where_it_waits(event_injector, registry, caplog, handler, line):
     opkit.reconcile(APPS, registry=registry)(handler)
     settings = opkit.Settings()
@@ -135,6 +137,7 @@ def test_each_long_run_says_where_it_waits(event_injector, registry, caplog, han
 
 
 @pytest.mark.rule("25.7")
+@pytest.mark.old_defaults
 def test_a_run_is_timed_from_its_own_start(event_injector, registry, caplog):
     opkit.reconcile(APPS, timeout=None, registry=registry)(hang)
     op = event_injector(registry)
@@ -175,7 +178,11 @@ async def list_secrets_async(spec, api: kubernetes_asyncio.client.ApiClient):
 @pytest.mark.parametrize("handler", [list_secrets, list_secrets_async])
 @pytest.mark.parametrize(
     ("is_declared", "options", "result"),
-    [(False, {}, ("success", 100)), (True, {}, ("failure", 70)), (True, {"_request_timeout": 200.0}, ("success", 100))],
+    [
+        old_defaults(False, {}, ("success", 100)),
+        (True, {}, ("failure", 70)),
+        (True, {"_request_timeout": 200.0}, ("success", 100)),
+    ],
 )
 @pytest.mark.full(keep=2)
 def test_an_injected_clients_request_times_out(event_injector, registry, handler, is_declared, options, result):

@@ -10,6 +10,7 @@ import pytest
 import yaml
 
 import opkit
+from tests.support.defaults import DEFAULTS
 
 pytestmark = pytest.mark.rule("2.20")
 
@@ -40,10 +41,10 @@ def newest_defaults(registry):
     opkit.use_defaults("0.4", registry=registry)
 
 
-@pytest.fixture(params=["undeclared", "0.4"])
+@pytest.fixture(params=DEFAULTS)
 def either_defaults(request, registry):
-    if request.param == "0.4":
-        opkit.use_defaults("0.4", registry=registry)
+    if request.param:
+        opkit.use_defaults(request.param, registry=registry)
 
 
 async def nothing(): ...
@@ -146,6 +147,7 @@ def test_edits_of_a_built_in_model_are_written(registry, event_injector, either_
     assert (spec["ports"][0]["name"], "selector" in spec) == ("http", False)
 
 
+@pytest.mark.old_defaults
 def test_a_program_that_expects_dicts_keeps_working(registry, event_injector):
     def when(body: Widget):
         return body.spec.get("size") == body["spec"]["size"] == "invalid" and not body.labels and body.status == {}
@@ -167,6 +169,7 @@ def test_a_program_that_expects_dicts_keeps_working(registry, event_injector):
     assert (op.get(widget).spec, len(op.calls())) == ({"size": 3}, 1)
 
 
+@pytest.mark.old_defaults
 def test_a_dict_can_be_rebuilt_from_its_type(registry, event_injector):
     @dataclasses.dataclass
     class Record:
@@ -184,6 +187,7 @@ def test_a_dict_can_be_rebuilt_from_its_type(registry, event_injector):
     assert op.get(widget).status == {"size": 2}
 
 
+@pytest.mark.old_defaults
 def test_a_filter_that_expects_a_spec_is_reported(registry, event_injector, caplog):
     def when(spec: WidgetSpec): ...
 
@@ -196,6 +200,7 @@ def test_a_filter_that_expects_a_spec_is_reported(registry, event_injector, capl
 
 
 @pytest.mark.parametrize("role", ["handler", "filter"])
+@pytest.mark.old_defaults
 def test_a_union_without_the_kind_is_reported(registry, event_injector, caplog, role):
     def function(thing: Widget | Gadget): ...
 

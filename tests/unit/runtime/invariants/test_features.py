@@ -5,9 +5,9 @@ import logging
 
 import pytest
 
+from tests.support.defaults import DEFAULTS
 from tests.support.sizes import seeds
 from tests.unit.runtime.invariants.feature_scenario import FeatureScenario, FeatureWorld
-from tests.unit.runtime.invariants.world import DEFAULTS
 
 SEEDS = seeds(60)
 

@@ -5,9 +5,10 @@ import logging
 
 import pytest
 
+from tests.support.defaults import DEFAULTS
 from tests.support.sizes import seeds
 from tests.unit.runtime.invariants.scenario import Scenario
-from tests.unit.runtime.invariants.world import DEFAULTS, World
+from tests.unit.runtime.invariants.world import World
 
 SEEDS = seeds(80)
 

@@ -5,11 +5,11 @@ import logging
 
 import pytest
 
+from tests.support.defaults import DEFAULTS
 from tests.support.sizes import seeds
 from tests.unit.runtime.invariants.restore_bucket_scenario import BucketScenario, BucketWorld
 from tests.unit.runtime.invariants.restore_scenario import RestoreScenario
 from tests.unit.runtime.invariants.restore_world import RestoreWorld
-from tests.unit.runtime.invariants.world import DEFAULTS
 
 SEEDS = seeds(80)
 

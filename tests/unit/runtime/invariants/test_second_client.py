@@ -5,9 +5,9 @@ import logging
 
 import pytest
 
+from tests.support.defaults import DEFAULTS
 from tests.support.sizes import seeds
 from tests.unit.runtime.invariants.second_client_scenario import SecondClientScenario, SecondClientWorld
-from tests.unit.runtime.invariants.world import DEFAULTS
 
 SEEDS = seeds(48)
 

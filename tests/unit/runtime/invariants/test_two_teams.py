@@ -10,8 +10,8 @@ import pydantic
 import pytest
 
 import opkit
+from tests.support.defaults import DEFAULTS
 from tests.support.sizes import seeds
-from tests.unit.runtime.invariants.world import DEFAULTS
 
 SEEDS = seeds(16)
 

@@ -24,9 +24,6 @@ from opkit.testing._wall_clock import START
 from tests.unit.runtime.invariants.handlers import CRD, WIDGETS, registry_of
 from tests.unit.runtime.invariants.oracle import Oracle
 
-DEFAULTS = [None, "0.4"]
-"""The versions for `opkit.use_defaults`. With `None`, the operator does not call it."""
-
 
 class Connection(ProcessConnection):
     """Delay each request and response, and apply the faults that the scenario has set for this process."""

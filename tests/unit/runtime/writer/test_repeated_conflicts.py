@@ -7,6 +7,7 @@ import kubernetes
 import pytest
 
 import opkit
+from tests.support.defaults import DEFAULTS
 from tests.unit.runtime.writer.test_stale_patches import Status
 
 pytestmark = pytest.mark.rule("7.34", "7.40")
@@ -45,7 +46,7 @@ def beat_for(op, app, beats, every=10.01):
         assert not op.exists(app) or agent(beat) in op.get(app).status["conditions"]
 
 
-@pytest.fixture(params=[None, "0.4"])
+@pytest.fixture(params=DEFAULTS)
 def any_defaults(request, registry):
     if request.param:
         opkit.use_defaults(request.param, registry)

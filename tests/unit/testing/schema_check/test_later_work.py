@@ -7,6 +7,7 @@ from unittest.mock import Mock
 import pytest
 
 import opkit
+from tests.support.defaults import DEFAULTS
 
 from .operators import SHOPS, config_map, deployment, failed_checks, fields, number, shop, start
 
@@ -23,7 +24,7 @@ def age_of(meta, now):
     return (now - datetime.fromisoformat(meta["creationTimestamp"])).total_seconds()
 
 
-@pytest.mark.parametrize("defaults", [None, "0.4"])
+@pytest.mark.parametrize("defaults", DEFAULTS)
 @pytest.mark.full(keep=1)
 def test_a_passing_check_reaches_daily_work_only_with_the_defaults(make, defaults):
     back_up = Mock()
@@ -39,7 +40,7 @@ def test_a_passing_check_reaches_daily_work_only_with_the_defaults(make, default
     assert ("use_defaults" in report) == (not defaults)
 
 
-@pytest.mark.parametrize("defaults", [None, "0.4"])
+@pytest.mark.parametrize("defaults", DEFAULTS)
 @pytest.mark.parametrize(("ttl", "has_countdown"), [(DAY, False), (8 * HOUR, True), (16 * HOUR, True), (DAY, True)])
 @pytest.mark.full
 def test_an_object_may_expire(make, defaults, ttl, has_countdown):
@@ -54,7 +55,7 @@ def test_an_object_may_expire(make, defaults, ttl, has_countdown):
     assert not failed_checks(make(reconcile, defaults=defaults), shop(version=1))
 
 
-@pytest.mark.parametrize("defaults", [None, "0.4"])
+@pytest.mark.parametrize("defaults", DEFAULTS)
 @pytest.mark.parametrize(("steps", "interval"), [(1, 30), (10, 45), (20, 20), (20, HOUR)])
 @pytest.mark.full
 def test_a_poller_may_roll_out_in_steps(make, defaults, steps, interval):

@@ -7,6 +7,7 @@ from datetime import datetime
 import pytest
 
 import opkit
+from tests.support.defaults import DEFAULTS
 
 from .operators import (
     FLAG,
@@ -71,7 +72,7 @@ def scheduler(period, kind="jobs", origin="epoch", poll=None, bug=None):
 
 
 @pytest.mark.parametrize("period", [5 * MINUTE, MINUTE, HOUR, DAY, 90 * DAY])
-@pytest.mark.parametrize("defaults", [None, "0.4"])
+@pytest.mark.parametrize("defaults", DEFAULTS)
 @pytest.mark.full(keep=1)
 def test_a_job_for_each_slot_passes(event_injector, period, defaults):
     async def reconcile(name, spec, cluster, now):
