@@ -262,6 +262,7 @@ def test_other_commands_report_an_undecorated_class(write, opkit_command, comman
 
 
 @pytest.mark.parametrize("declaration", ["filter.add(*WEBAPPS)(handler)", "validate('pods', when=handler)(web)"])
+@pytest.mark.old_defaults
 def test_filter_that_expects_an_undecorated_class_gets_a_warning(write, opkit_command, caplog, declaration):
     write(handlers=UNDECORATED % ("Bare | None", declaration))
     assert opkit_command("check").exit_code == 0

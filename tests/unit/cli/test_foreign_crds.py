@@ -81,6 +81,7 @@ def test_an_outdated_generated_crd_is_no_evidence(write, opkit_command):
     assert (result.exit_code, result.stderr) == (0, "")
 
 
+@pytest.mark.old_defaults
 def test_a_generated_crd_does_not_hide_the_real_one(write, opkit_command):
     write({"a/b/1.yaml": MARK + THEIRS, "a/b/2.yaml": THEIRS}, handlers=handlers())
     assert "2.yaml, which opkit did not generate" in opkit_command("check", "--crds", "a").stderr

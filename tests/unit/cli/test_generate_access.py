@@ -3,6 +3,8 @@
 import pytest
 import yaml
 
+from tests.support.defaults import old_defaults
+
 HANDLERS = """
 import opkit
 from pydantic import BaseModel
@@ -23,10 +25,6 @@ class Plan(opkit.Object):
 class Foreign(opkit.Object):
     spec: Size
 
-@opkit.resource("other.example", "v1", "doubts")
-class Doubt(opkit.Object):
-    spec: Size
-
 @opkit.reconcile(Shop, owns=["configmaps"])
 def shop(): ...
 
@@ -35,6 +33,12 @@ def thing(): ...
 
 @opkit.validate(Shop)
 def check(): ...
+"""
+
+DOUBTFUL = """
+@opkit.resource("other.example", "v1", "doubts")
+class Doubt(opkit.Object):
+    spec: Size
 """
 
 STATUS = {"status": {}}
@@ -95,7 +99,9 @@ def test_an_existing_project_gets_neither_roles_nor_a_policy(generate):
     assert "NetworkPolicy" not in text
 
 
-def test_only_own_kinds_get_roles(generate):
+@pytest.mark.parametrize("more", ["", old_defaults(DOUBTFUL)], ids=["plain", "with a doubtful kind"])
+def test_only_own_kinds_get_roles(generate, write, more):
+    write(handlers=HANDLERS + more)
     result = generate("rbac", "--user-roles=auto", "--own-crd=foreigns.example.com,configmaps")
     assert set(roles(result.stdout)) == {"shops-viewer", "shops-editor", "plans-viewer", "plans-editor"}
     assert result.stderr.count("gets no user roles") == 2

@@ -19,10 +19,10 @@ def down(body): return body
 """
 
 CLASSES = """
-@opkit.resource("example.com", "v1alpha1", "shops", kind="Shop", storage=False)
+@opkit.resource("example.com", "v1alpha1", "shops", kind="Shop", storage=False, crd=True)
 class OldShop(opkit.Object): ...
 
-@opkit.resource("example.com", "v1", "shops")
+@opkit.resource("example.com", "v1", "shops", crd=True)
 class Shop(opkit.Object): ...
 """
 

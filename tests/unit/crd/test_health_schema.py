@@ -65,7 +65,7 @@ def test_every_version_gets_them_however_the_handler_names_the_kind(resource):
     assert [version["subresources"] for version in versions(registry)] == [{"status": {}}] * 2
 
 
-@pytest.mark.parametrize("options", [{"health": False}, {"resource": "shops.v1.example.org"}])
+@pytest.mark.parametrize("options", [{"health": False}, {"resource": "shops.v1.example.org", "crd": True}])
 def test_other_kinds_are_unchanged(options):
     assert versions(shop_registry(**options))[0].keys() == {"name", "schema", "served", "storage"}
 

@@ -27,6 +27,7 @@ def registry():
 
 @pytest.mark.parametrize("source", [LINE + HANDLER, HANDLER + LINE, LINE + HANDLER + LINE, HANDLER + "import common"])
 @pytest.mark.full(keep=2)
+@pytest.mark.old_defaults
 def test_the_declaration_applies_wherever_it_stands(event_injector, tmp_path, source):
     (tmp_path / "common.py").write_text(f"import opkit\n{LINE}")
     (tmp_path / "handlers.py").write_text(f"import opkit\n{source}")
@@ -38,6 +39,7 @@ def test_the_declaration_applies_wherever_it_stands(event_injector, tmp_path, so
         op.restart()
 
 
+@pytest.mark.old_defaults
 def test_another_registry_is_unaffected(registry):
     opkit.use_defaults("0.4", opkit.Registry())
     assert registry.compile().as_dict()["defaults"]["version"] is None
@@ -57,12 +59,14 @@ def test_two_versions_are_reported_with_both_places(registry):
         registry.compile()
 
 
+@pytest.mark.old_defaults
 def test_a_declaration_in_a_startup_handler_is_not_ignored(event_injector, registry):
     opkit.startup(registry=registry)(lambda: opkit.use_defaults("0.4", registry))
     with pytest.raises(opkit.StartupError, match="call it at module level"):
         event_injector(registry).drain()
 
 
+@pytest.mark.old_defaults
 def test_check_lists_the_defaults(tmp_path):
     path = tmp_path / "handlers.py"
     path.write_text(f"import opkit\n{HANDLER}{LINE}")

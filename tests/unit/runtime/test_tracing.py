@@ -327,13 +327,13 @@ def test_the_queue_does_not_work_in_the_span_of_the_run_that_woke_it(spans, weba
 def test_webhook_calls_are_root_spans(spans, registry, webapps, is_async):
     async def in_loop(name, cluster):
         with spans.tracer.start_as_current_span("own"):
-            await cluster.list("secrets")
+            await cluster.list("secrets", all_namespaces=True)
         if name == "bad":
             raise opkit.Denied("no")
 
     def in_thread(name, cluster):
         with spans.tracer.start_as_current_span("own"):
-            cluster.list("secrets")
+            cluster.list("secrets", all_namespaces=True)
         if name == "bad":
             raise opkit.Denied("no")
 

@@ -148,6 +148,7 @@ def test_condition_does_not_block_finalizers(event_injector, registry, calls):
 
 
 @pytest.mark.rule("2.17")
+@pytest.mark.old_defaults
 def test_raising_condition_allows_the_reconcile(event_injector, registry, caplog):
     """An extra reconcile is cheaper than a missed one."""
 

@@ -21,6 +21,7 @@ def check_converges(op, ignore):
 
 
 @pytest.mark.parametrize("check", [check_schema, check_converges])
+@pytest.mark.old_defaults
 def test_an_unused_path_is_logged(event_injector, caplog, check):
     report = check(start(event_injector, fields(tls=FLAG), reconcile), ["spec.tsl"])
     message = "'spec.tsl' in ignore matches no field; correct or remove it. The nearest path is 'spec.tls'."

@@ -130,7 +130,7 @@ def test_a_status_patch_of_a_deleted_object_needs_no_other_rule(project, run, tm
 def test_names_limit_a_rule(run, fix):
     rule = 'opkit.rbac("secrets", verbs=["get", "list"], names=["key"])\n'
     run(rule, catching(f'{GET}; await cluster.list("secrets", field_selector="metadata.name=key")'))
-    assert "list secrets at" in fix(rule + catching('await cluster.list("secrets")'))
+    assert "list secrets at" in fix(rule + catching('await cluster.list("secrets", all_namespaces=True)'))
 
 
 def test_the_projects_namespaces_get_roles(project, run, fix):

@@ -58,6 +58,7 @@ def plan():
     return registry.compile()
 
 
+@pytest.mark.old_defaults
 def test_plan_prints_as_text(plan):
     expected = """
         resource webapps.v1.example.com

@@ -185,8 +185,8 @@ def test_webhook_for_a_version_that_is_not_served_is_a_problem(registry):
 
 
 def test_versions_with_different_fields_get_a_note_until_they_are_converted(registry):
-    declare("v1", pydantic.create_model("Old", container=(str, ...)), storage=False)
-    declare("v2", Spec)
+    declare("v1", pydantic.create_model("Old", container=(str, ...)), storage=False, crd=True)
+    declare("v2", Spec, crd=True)
     opkit.validate(*WEB)(check_image)
     assert "writes in v1 lose spec.container, which the storage version v2 lacks" in str(registry.compile())
     convert("v1", "v2")

@@ -15,6 +15,7 @@ class Site:
 
     def __init__(self, registry, event_injector, metadata_only):
         self.children = []
+        self.adopt = None
         self.seen = None
         kinds = ("configmaps", "persistentvolumeclaims", "deployments.apps", "services")
         owns = [opkit.watch(kind, metadata_only=metadata_only) for kind in kinds]
@@ -25,7 +26,7 @@ class Site:
 
         @opkit.reconcile(*APPS, owns=owns, cross_namespace=True, registry=registry)
         async def reconcile(cluster, secondary):
-            await cluster.sync(self.children)
+            await cluster.sync(self.children, adopt=self.adopt)
             self.seen = [child.name for child in secondary("configmaps")]
 
         self.op = event_injector(registry, installation="first")

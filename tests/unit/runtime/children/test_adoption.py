@@ -135,7 +135,7 @@ def test_a_child_of_another_terminating_owner_is_not_adopted_again(tenants):
 @pytest.mark.rule("7.29")
 def test_a_child_is_adopted_for_an_owner_that_the_operator_may_not_read(tenants):
     async def reconcile(cluster):
-        await cluster.apply(config("2"), owner=owner, force=True)
+        await cluster.apply(config("2"), owner=owner, force=True, adopt=True)
 
     op = tenants(reconcile)
     op.add("secrets", "owner")
@@ -151,6 +151,7 @@ def test_a_child_is_adopted_for_an_owner_that_the_operator_may_not_read(tenants)
 @pytest.mark.parametrize("plural", PROTECTED)
 @pytest.mark.parametrize("write", WRITES)
 @pytest.mark.full(keep=4)
+@pytest.mark.old_defaults
 def test_a_foreign_object_with_data_gets_the_fields_but_no_owner(tenants, caplog, plural, write):
     async def reconcile(body, spec, cluster):
         await (write(cluster, body, labeled(PROTECTED[plural])) if spec else cluster.sync([]))
@@ -172,6 +173,7 @@ def test_a_foreign_object_with_data_gets_the_fields_but_no_owner(tenants, caplog
 
 
 @pytest.mark.rule("7.30")
+@pytest.mark.old_defaults
 def test_a_foreign_namespace_is_written_only_if_it_differs(tenants):
     async def reconcile(cluster):
         await cluster.sync([labeled(PROTECTED["namespaces"])])
@@ -246,6 +248,7 @@ def test_a_recreated_owner_adopts_the_children_that_the_operator_created(tenants
 
 
 @pytest.mark.rule("7.30")
+@pytest.mark.old_defaults
 def test_a_copy_of_a_create_only_child_is_not_adopted(tenants):
     async def reconcile(name, cluster):
         await cluster.sync([opkit.create_only(config("generated", name))])
@@ -341,6 +344,7 @@ def test_the_reference_of_a_create_only_child_follows_the_owners_version(tenants
 @pytest.mark.rule("7.30")
 @pytest.mark.parametrize("write", WRITES)
 @pytest.mark.parametrize("selector", [None, "tenant=a"])
+@pytest.mark.old_defaults
 def test_every_adoption_is_logged_and_posted_once(tenants, caplog, write, selector):
     async def reconcile(body, cluster):
         await write(cluster, body, labeled(config()))

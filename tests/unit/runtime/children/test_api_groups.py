@@ -102,7 +102,7 @@ def test_only_an_owner_in_the_same_group_gets_a_restored_child(start, namespace,
 
 @pytest.mark.parametrize(
     ("operator", "adopt", "is_rejected"),
-    [("opkit", False, False), ("other", False, True), ("other", None, False), ("other", True, False)],
+    [("opkit", False, False), ("other", False, True), old_defaults("other", None, False), ("other", True, False)],
 )
 def test_without_a_recorded_group_the_operators_name_decides(start, operator, adopt, is_rejected):
     op = start("sync", adopt=adopt)

@@ -114,7 +114,12 @@ def test_a_typed_model_gets_none_of_the_marks_of_an_owner_that_is_not_handled(st
     op.add(manifest(**every_mark("released")))
     op.add("sites", "shop")
     op.settle()
-    assert inherited(op.get("configmaps", "shop")) == {part: {"team": "released"} for part in PARTS}
+    marks = inherited(op.get("configmaps", "shop"))
+    # With the newest defaults, `apply` records the child's own origin.
+    origin = f"opkit:default/shop:Bucket/shop:{op.get(BUCKETS, 'shop').uid}"
+    own = {"opkit/origin": origin, "opkit/owner-kind": "Bucket.example.com"}
+    marks["annotations"] = dict(marks["annotations"].items() - own.items())
+    assert marks == {part: {"team": "released"} for part in PARTS}
 
 
 def record(uid, crd="sites", phase="created"):

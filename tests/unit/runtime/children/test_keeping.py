@@ -141,6 +141,7 @@ def test_a_listed_copy_of_a_retained_child_is_retained(site):
     copied = site.export(("configmaps", "web"))
     copied["metadata"]["name"] = "copy"
     site.op.add(copied)
+    site.adopt = True
     site.sync(opkit.retain(config("default", "b", name="copy")))
     assert site.seen == ["copy", "web"]
 
@@ -262,6 +263,7 @@ def test_an_unlisted_retained_child_stays_if_its_annotation_is_removed(site):
 
 
 @pytest.mark.parametrize("value", ["true", "retained"])
+@pytest.mark.old_defaults
 def test_a_foreign_object_with_the_annotation_is_not_adopted(site, caplog, value):
     child = site.op.add("configmaps", "web", annotations={"opkit/keep": value})
     site.sync(config("default", "a"))

@@ -77,7 +77,7 @@ def test_create_and_a_copied_body_report_the_other_owner(event_injector, registr
 
 @WATCHED
 def test_an_orphan_is_adopted_and_a_deleted_child_is_recreated(event_injector, registry, owns):
-    declare(registry, owns)
+    declare(registry, owns, adopt=True)
     op = event_injector(registry)
     op.add("configmaps", "c")
     app = op.add("apps", "a", spec={"v": "1"})
@@ -151,7 +151,7 @@ def test_a_forced_apply_takes_over_although_all_common_fields_change(event_injec
 def test_current_controllers_and_other_operators_keep_their_fields(
     event_injector, registry, manager, is_owner, data, caplog
 ):
-    declare(registry, [])
+    declare(registry, [], adopt=True)
     opkit.reconcile("v1", "secrets", controller="sibling", registry=registry)(lambda: None)
     op = event_injector(registry)
     app = op.add("apps", "a", spec={"size": "1"})

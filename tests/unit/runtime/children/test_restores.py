@@ -45,6 +45,7 @@ def test_dropped_parts_of_a_restored_workload_go_with_their_defaults(site, has_r
     before = content(site.op.get(child))
     site.restore(child, "with its owner")
     if not has_record:
+        site.adopt = True
         site.op.modify(child, {"metadata": {"annotations": None}})
         site.sync(old)
         assert content(site.op.get(child)) == before
@@ -65,6 +66,7 @@ def test_the_ports_of_a_restored_service_are_identified_by_protocol(site):
 @pytest.mark.parametrize(("record", "left"), [("PaYL3aSvWmc=", {"a"}), ("", {"a", "b"}), ("no base64 ü", {"a", "b"})])
 def test_only_a_valid_record_removes_a_field(site, record, left):
     """The first value also pins the stored format."""
+    site.adopt = True
     site.op.add("configmaps", "web", annotations={"opkit/fields-3ec302fd": record}, data={"a": "1", "b": "1"})
     site.sync(config("default", "a"))
     assert site.op.get("configmaps", "web")["data"].keys() == left
@@ -138,7 +140,7 @@ def test_a_child_that_a_new_installation_leaves_behind_is_reported(site, caplog)
 def test_a_restored_child_of_apply_loses_a_dropped_field(registry, event_injector):
     @opkit.reconcile(*APPS, owns=["configmaps"], registry=registry)
     async def reconcile(body, spec, cluster):
-        await cluster.apply(config("default", *spec["keys"]), owner=body)
+        await cluster.apply(config("default", *spec["keys"]), owner=body, adopt=True)
 
     op = event_injector(registry)
     child = op.add(config("default", "a", "b", "manual"))

@@ -256,6 +256,7 @@ def test_an_unsynced_cache_delays_pruning(event_injector, lister):
     assert names(op) == ["new"]
 
 
+@pytest.mark.old_defaults
 def test_an_adoption_is_logged(event_injector, lister, caplog):
     caplog.set_level("INFO")
     op = event_injector(lister)
@@ -486,6 +487,7 @@ def test_a_create_only_child_is_recreated_and_pruned(event_injector, generator):
 
 @pytest.mark.rule("13.13")
 @pytest.mark.parametrize("races", [False, True])
+@pytest.mark.old_defaults
 def test_a_provided_object_is_used_but_not_adopted(event_injector, generator, races):
     op = event_injector(generator)
     if races:
@@ -709,12 +711,12 @@ async def reconcile(spec, cluster):
 def sync_of(event_injector, registry):
     """Return a function that syncs these children for an App, and returns the injector and the results."""
 
-    def start(*children, owns=("configmaps",), primary=APPS):
+    def start(*children, owns=("configmaps",), primary=APPS, adopt=None):
         results = []
 
         @opkit.reconcile(*primary, owns=list(owns), registry=registry)
         async def reconcile(spec, cluster):
-            results.append(await cluster.sync([] if spec.get("empty") else children))
+            results.append(await cluster.sync([] if spec.get("empty") else children, adopt=adopt))
 
         op = event_injector(registry)
         op.add(primary[-1], "a", spec={})
@@ -761,7 +763,8 @@ def test_apply_says_to_pass_the_items_of_a_list(event_injector, registry):
 def test_a_crd_may_be_followed_by_its_objects(sync_of):
     part = {"apiVersion": "example.com/v1", "kind": "Part", "metadata": {"name": "p", "namespace": "a"}}
     owns = ["customresourcedefinitions", ("example.com", "v1", "parts")]
-    op, _ = sync_of(permissive_crd("parts", "Part", "example.com"), part, owns=owns, primary=("v1", "namespaces"))
+    crd = permissive_crd("parts", "Part", "example.com")  # the injector has already guessed one
+    op, _ = sync_of(crd, part, owns=owns, primary=("v1", "namespaces"), adopt=True)
     assert [call.error for call in op.calls() if call.name == "a" and call.error] == []
     assert op.get("parts", "p", "a").metadata["ownerReferences"][0]["name"] == "a"
 

@@ -139,6 +139,7 @@ def test_a_copy_whose_status_arrives_late_deletes_only_what_it_created(start, se
 @pytest.mark.rule("24.10")
 @pytest.mark.parametrize("is_handed_over", [False, True])
 @pytest.mark.parametrize("spec", [{}, {"bucket": "photos"}], ids=["with status", "adopted"])
+@pytest.mark.old_defaults
 def test_another_cluster_deletes_a_resource_only_after_a_handover(start, service, is_handed_over, spec):
     op = start()
     other = start(seed=1)
@@ -182,6 +183,7 @@ def test_a_restored_resource_is_shared_if_the_crd_cannot_be_read(start, service)
 
 
 @pytest.mark.rule("24.11")
+@pytest.mark.old_defaults
 def test_the_old_object_can_be_deleted_after_a_handover(start, service):
     op = start()
     old = create(op)
@@ -340,6 +342,7 @@ def test_an_object_whose_id_was_overwritten_deletes_only_its_own_resource(start,
 
 
 @pytest.mark.rule("24.10")
+@pytest.mark.old_defaults
 def test_an_id_that_an_administrator_has_replaced_is_deleted_with_the_object(start, service):
     op = start()
     app = create(op)
@@ -399,6 +402,7 @@ def test_a_restored_object_that_loses_its_id_creates_nothing(start, service):
 
 
 @pytest.mark.rule("24.10")
+@pytest.mark.old_defaults
 def test_a_copy_imports_an_id_that_is_set_after_a_rejected_creation(start, service):
     op = start()
     backup = export(op, create(op), name="b")

@@ -47,7 +47,8 @@ def declare(registry, mapper):
     @opkit.reconcile(APPS, owns=["configmaps"], registry=registry)
     def reconcile(spec, secondary, cluster, patch):
         patch.status["secrets"] = len(secondary("secrets"))
-        cluster.sync({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}} for name in spec["keep"])
+        kept = [{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}} for name in spec["keep"]]
+        cluster.sync(kept, adopt=True)
         if "delete" in spec:
             cluster.delete("configmaps", spec["delete"])
 

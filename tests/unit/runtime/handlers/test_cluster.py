@@ -118,6 +118,7 @@ def test_api_errors_have_specific_classes(within, call, error):
     assert type(caught) is error and caught.status and caught.reason and caught.message
 
 
+@pytest.mark.old_defaults
 def test_list_covers_all_namespaces_unless_one_is_given(within):
 
     def act(cluster, body):

@@ -400,11 +400,11 @@ def test_a_class_and_an_object_are_not_confused(webapps):
 
 @pytest.mark.parametrize(("is_dumped", "cpu"), [(False, 2), (True, "2")])
 def test_a_conversion_turns_a_quantity_into_text_only_in_a_dump(registry, event_injector, is_dumped, cpu):
-    @opkit.resource("webapps.v1alpha1.example.com", kind="WebApp", storage=False)
+    @opkit.resource("webapps.v1alpha1.example.com", kind="WebApp", storage=False, crd=True)
     class Old(opkit.Object):
         spec: Sidecar
 
-    @opkit.resource(*WEBAPPS)
+    @opkit.resource(*WEBAPPS, crd=True)
     class WebApp(opkit.Object):
         spec: Sidecar
 

@@ -20,6 +20,7 @@ FIX = "or all_namespaces=True"
         ("nodes", "secrets", {}, 2, 0),
     ],
 )
+@pytest.mark.old_defaults
 def test_only_an_implied_list_of_all_namespaces_warns(
     event_injector, registry, caplog, primary, listed, options, count, warnings
 ):
@@ -39,6 +40,7 @@ def test_only_an_implied_list_of_all_namespaces_warns(
 
 
 @pytest.mark.parametrize("decorator", [opkit.finalizer, opkit.delete])
+@pytest.mark.old_defaults
 def test_a_cleanup_warns_too(event_injector, registry, caplog, decorator):
     opkit.reconcile(APPS, registry=registry)(lambda: None)
 

@@ -19,7 +19,7 @@ class WebAppStatus(BaseModel):
     ready: int = 0
 
 
-@opkit.resource("example.com", "v1", "webapps", registry=opkit.Registry())
+@opkit.resource("example.com", "v1", "webapps", crd=True, registry=opkit.Registry())
 class WebApp(opkit.Object):
     spec: WebAppSpec
     status: WebAppStatus | None = None

@@ -175,8 +175,10 @@ def test_every_verb_is_reflected_at_once(event_injector, registry, lags, seed):
         steps = [
             lambda: cluster.apply(child("c", labels={"v": "1"}), owner=body),
             lambda: patch(labels={"v": "2"}),
-            lambda: patch(ownerReferences=None),
-            lambda: cluster.apply(child("c", labels={"v": "3"}, finalizers=["a.io/b"]), owner=body, force=True),
+            lambda: patch(ownerReferences=None, annotations=None, managedFields=[{}]),
+            lambda: cluster.apply(
+                child("c", labels={"v": "3"}, finalizers=["a.io/b"]), owner=body, force=True, adopt=True
+            ),
             lambda: cluster.delete("configmaps", "c"),
             lambda: patch(finalizers=None),
             lambda: cluster.create(child("c", labels={"v": "4"}), owner=body),

@@ -223,7 +223,7 @@ def test_conversion_that_loses_an_annotation_fails_the_test(start):
 
     for source, target in (("v1", "v2"), ("v2", "v1")):
         cls = type("WebApp", (opkit.Object,), {"__annotations__": {"spec": dict[str, str]}, "__module__": __name__})
-        opkit.resource("example.com", source, "webapps", storage=source == "v2")(cls)
+        opkit.resource("example.com", source, "webapps", storage=source == "v2", crd=True)(cls)
         opkit.convert("webapps.example.com", from_=source, to=target)(forget)
     with pytest.raises(WebhookFailed, match=r"metadata\.annotations\.team"):
         start().add(WEBAPPS, "a", annotations={"team": "shop"})

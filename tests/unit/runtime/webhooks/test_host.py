@@ -270,7 +270,7 @@ def test_metadata_fragment_is_merged_but_whole_metadata_replaces(respond, functi
 
 
 def test_converter_cannot_return_its_typed_object(respond, caplog):
-    @opkit.resource(*WEBAPPS)
+    @opkit.resource(*WEBAPPS, crd=True)
     class WebApp(opkit.Object):
         spec: dict[str, str]
 

@@ -363,6 +363,7 @@ def install(write_status):
 
 
 @pytest.mark.parametrize("error_condition", [None, "Synced", "Ready"])
+@pytest.mark.old_defaults
 def test_a_handler_overwrites_what_its_own_client_has_written(
     event_injector, registry, install, caplog, error_condition
 ):
@@ -384,6 +385,7 @@ def test_a_handler_overwrites_what_its_own_client_has_written(
 
 
 @pytest.mark.parametrize("seconds", [1, 20, 300])
+@pytest.mark.old_defaults
 def test_a_slow_handler_with_its_own_client_needs_few_calls(event_injector, registry, install, seconds):
     @opkit.reconcile(APPS, registry=registry)
     async def reconcile(name, now, patch):
@@ -397,6 +399,7 @@ def test_a_slow_handler_with_its_own_client_needs_few_calls(event_injector, regi
     assert len(op.calls()) <= 6
 
 
+@pytest.mark.old_defaults
 def test_an_edit_of_the_same_item_during_each_call_is_not_overwritten(event_injector, registry, write_status):
     images = iter(range(1, 20))
 
@@ -413,6 +416,7 @@ def test_an_edit_of_the_same_item_during_each_call_is_not_overwritten(event_inje
     assert op.get(shop).status["containers"] == [named("a", image=19, env="new")]
 
 
+@pytest.mark.old_defaults
 def test_a_known_own_client_does_not_excuse_another_clients_change(event_injector, registry, write_status):
     approvals = []
 
