@@ -148,6 +148,7 @@ def test_condition_does_not_block_finalizers(event_injector, registry, calls):
 
 
 @pytest.mark.rule("2.17")
+@pytest.mark.old_defaults
 def test_raising_condition_allows_the_reconcile(event_injector, registry, caplog):
     """An extra reconcile is cheaper than a missed one."""
 
@@ -419,6 +420,7 @@ def test_a_raising_event_filter_still_accepts_the_event(event_injector, registry
 
 
 @pytest.mark.rule("25.1")
+@pytest.mark.old_defaults
 def test_a_raising_condition_names_the_declaration_once(event_injector, registry, caplog):
     opkit.reconcile(*PRIMARY, when=has_opted_in, registry=registry)(lambda: None)
     op = event_injector(registry)

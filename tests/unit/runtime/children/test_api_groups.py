@@ -3,6 +3,7 @@
 import pytest
 
 import opkit
+from tests.support.defaults import old_defaults
 
 pytestmark = pytest.mark.rule("7.30", "7.37")
 
@@ -55,7 +56,9 @@ def restore_child(op, *, namespace="default", operator="opkit", kind="Database.p
 
 
 @each_method
-@pytest.mark.parametrize("options", [{}, {"adopt": None, "is_declared": True}], ids=["adopt=False", "0.4"])
+@pytest.mark.parametrize(
+    "options", [old_defaults({}), {"adopt": None, "is_declared": True}], ids=["adopt=False", "0.4"]
+)
 @pytest.mark.full(keep=2)
 def test_only_an_owner_in_the_same_group_gets_an_orphan(start, method, options):
     op = start(method, **options)
@@ -99,7 +102,7 @@ def test_only_an_owner_in_the_same_group_gets_a_restored_child(start, namespace,
 
 @pytest.mark.parametrize(
     ("operator", "adopt", "is_rejected"),
-    [("opkit", False, False), ("other", False, True), ("other", None, False), ("other", True, False)],
+    [("opkit", False, False), ("other", False, True), old_defaults("other", None, False), ("other", True, False)],
 )
 def test_without_a_recorded_group_the_operators_name_decides(start, operator, adopt, is_rejected):
     op = start("sync", adopt=adopt)
