@@ -11,7 +11,7 @@ from opkit._core.reconcile.triggers import Trigger
 from opkit._runtime.observers.observer import Write
 from opkit.testing._cluster_edits import ClusterEdits
 from opkit.testing._process import RESYNCS, Process
-from opkit.testing._recorder import KOPF, is_call_of
+from opkit.testing._recorder import KOPF, describe_call, is_call_of
 from opkit.testing._references import Reference
 
 
@@ -120,12 +120,16 @@ def describe_work(process: Process, calls: Sequence[Call], now: float) -> list[s
         f"handler {call.handler} for {call.namespace}/{call.name} has been running since virtual time {call.at:g} s"
         for call in running
     ]
-    lines += [
-        f"controller {queued.controller} will reconcile {_name_of(process, queued.uid)} in {queued.due_in:g} s "
-        f"({', '.join(sorted(queued.trigger))})"
-        for queued in scheduled_in(process, now)
-        if queued.trigger != RESYNCS
-    ]
+    last_calls = {(call.uid, call.controller): call for call in calls}
+    for queued in scheduled_in(process, now):
+        if queued.trigger == RESYNCS:
+            continue
+        lines.append(
+            f"controller {queued.controller} will reconcile {_name_of(process, queued.uid)} in {queued.due_in:g} s "
+            f"({', '.join(sorted(queued.trigger))})"
+        )
+        if (last := last_calls.get((queued.uid, queued.controller))) is not None and last.error is not None:
+            lines.append(f"  after the {describe_call(last)}")
     lines += process.kopf_work(calls)
     if running and process.loop.next_timer() is None:
         lines.append(

@@ -19,7 +19,7 @@ import heapq
 import itertools
 import random
 import threading
-from collections.abc import Callable, Coroutine, Iterable, Iterator
+from collections.abc import Callable, Coroutine, Generator, Iterable, Iterator
 from typing import Any, TypeVar
 
 from opkit.errors import OpkitError
@@ -153,8 +153,8 @@ class VirtualLoop(asyncio.BaseEventLoop):
         """Return whether a library is known to have started a task, such as the worker of a connection pool."""
         return False
 
-    def create_task(self, coro: Any, **options: Any) -> asyncio.Task[Any]:
-        task: asyncio.Task[Any] = super().create_task(coro, **options)
+    def create_task(self, coro: Coroutine[Any, Any, T] | Generator[Any, None, T], **options: Any) -> asyncio.Task[T]:
+        task = super().create_task(coro, **options)
         self.handler_tasks.add(task)
         return task
 

@@ -174,11 +174,22 @@ def test_settle_names_a_handler_that_hangs(event_injector):
     async def hangs():
         await asyncio.Event().wait()
 
-    op = event_injector(operator(hangs))
+    op = event_injector(operator(hangs, timeout=None))
     op.add("webapps", "shop")
     with pytest.raises(
         NotSettled, match=r"(?s)hangs for default/shop has been running since virtual time 0 s.*forever"
     ):
+        op.settle()
+
+
+def test_settle_names_the_error_before_a_retry(event_injector):
+
+    async def hangs():
+        await asyncio.Event().wait()
+
+    op = event_injector(operator(hangs, timeout=600))
+    op.add("webapps", "shop")
+    with pytest.raises(NotSettled, match=r"\(RETRY\)\n +after the call hangs for default/shop .* after 600 s: Timeout"):
         op.settle()
 
 
