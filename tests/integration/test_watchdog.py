@@ -65,12 +65,13 @@ def serve(registry, done):
 
 
 @pytest.mark.rule("5.8")
-def test_blocking_handler_is_logged_once_with_its_object_and_line(reports):
+@pytest.mark.parametrize("timeout", [None, 600])
+def test_blocking_handler_is_logged_once_with_its_object_and_line(reports, timeout):
     reports.about = "stubborn"
     registry = opkit.Registry()
     done = threading.Event()
 
-    @opkit.reconcile("example.com", "v1", "webapps", registry=registry)
+    @opkit.reconcile("example.com", "v1", "webapps", timeout=timeout, registry=registry)
     async def stubborn():
         assert reports.first.wait(10)
         threading.Event().wait(0.1)

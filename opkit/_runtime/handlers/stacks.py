@@ -44,14 +44,9 @@ def frames_of_thread(thread: int) -> list[FrameType]:
 
 def call_in(frames: Sequence[FrameType]) -> tuple[Handler | None, Run | None]:
     """Find the handler and its call (`Run`) in a stack. Only opkit's own frames are inspected, never the user's."""
-    handler: Handler | None = None
-    for frame in filter(is_opkit_code, frames):
-        values = list(frame.f_locals.values())
-        handler = handler or next((value for value in values if isinstance(value, Handler)), None)
-        run = next((value for value in values if isinstance(value, Run)), None)
-        if run is not None:
-            return handler, run
-    return handler, None
+    values = [value for frame in filter(is_opkit_code, frames) for value in list(frame.f_locals.values())]
+    handler = next((value for value in values if isinstance(value, Handler)), None)
+    return handler, next((value for value in values if isinstance(value, Run)), None)
 
 
 def is_opkit_code(frame: FrameType) -> bool:
