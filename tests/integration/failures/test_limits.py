@@ -71,7 +71,7 @@ def test_hanging_handler_blocks_only_its_own_object(webapps):
 
     settings = Settings()
     settings.parallel.limit = 2
-    op = webapps(reconcile, settings)
+    op = webapps(reconcile, settings, timeout=None)
     op.add("webapps", "stuck")
     for number in range(20):
         op.add("webapps", f"web-{number}")

@@ -354,10 +354,14 @@ def test_yaml_is_loaded_safely_everywhere():
 
 @pytest.mark.rule("21.4")
 def test_package_has_no_unexpected_eval_exec_pickle_or_shell():
-    """The exceptions are safe: string annotations are user code, and the cache decodes only what it has encoded."""
+    """
+    The exceptions are safe: string annotations are user code, the cache decodes only what it has encoded, and the
+    injector's check of process pools never unpickles.
+    """
     unsafe = r"(?<![\w.])(eval|exec)\(|\bpickle\b|\bmarshal\b|shell=True|os\.system\("
     found = {path.name for path in PACKAGE.rglob("*.py") if re.search(unsafe, path.read_text())}
-    assert found == {"signature.py", "bodies.py"}
+    assert found == {"signature.py", "bodies.py", "process_pools.py"}
+    assert not re.search(r"\bloads?\b|Unpickler", (PACKAGE / "testing/_real_io/process_pools.py").read_text())
 
 
 # Names that come from objects.

@@ -93,3 +93,11 @@ def test_the_search_declines_a_host_beyond_loopback(session, condition):
     steps = "monkeypatch.setattr('socket.socket.connect', lambda *_: None); op.drain()"
     result = session(body, *SEARCH, steps=steps)
     result.stdout.fnmatch_lines(["not searched, because its handlers connect to 192.0.2.1:5432*"])
+
+
+def test_the_search_says_that_a_service_keeps_the_real_clock(session):
+    body = """
+        await (await asyncio.create_subprocess_exec("true")).wait()
+        patch.status["ok"] = True
+    """
+    session(body, *SEARCH).stdout.fnmatch_lines(["real services *keep the real clock*"])
