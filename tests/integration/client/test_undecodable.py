@@ -21,7 +21,7 @@ def nested(depth):
     return b'{"a":' * depth + b"1" + b"}" * depth
 
 
-UNDECODABLE = {"deep": nested(50_000), "utf8": b'"s3cret\xff"', "integer": b"9" * 5000}
+UNDECODABLE = {"deep": nested(200_000), "utf8": b'"s3cret\xff"', "integer": b"9" * 5000}
 
 
 def item(name, version, data=b"{}"):
@@ -138,7 +138,7 @@ def paused_gc():
 def test_no_nesting_depth_stops_the_watch(caplog):
     # Python 3.13 needs most of the time limit to format a hundred tracebacks of a thousand frames each.
     caplog.set_level("CRITICAL", "opkit.objects")
-    depths = [*range(100, 1100, 45), *range(930, 1000, 3), 1500, 9000]
+    depths = [*range(100, 1100, 45), *range(930, 1000, 3), 1500, 9000, 50_000]
     lists = [listed(*(item(f"listed-{number}", 1, nested(depth)) for number, depth in enumerate(depths)))]
     events = [
         line(type_, f"listed-{number}", version, b"[%s,%d]" % (nested(depth), version))

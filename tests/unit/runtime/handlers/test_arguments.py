@@ -2,6 +2,7 @@
 
 import asyncio
 import functools
+import inspect
 
 import pytest
 
@@ -81,7 +82,7 @@ def test_per_object_poll_gets_the_arguments_it_declares(event_injector, registry
         given.append(await function(**kwargs))
         return 1
 
-    poll = remember_later if asyncio.iscoroutinefunction(function) else remember
+    poll = remember_later if inspect.iscoroutinefunction(function) else remember
     opkit.poll(of=WEBS, interval=10, each=True, registry=registry)(poll)
     op = event_injector(registry)
     op.add("webs", "a")
