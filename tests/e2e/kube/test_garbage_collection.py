@@ -208,6 +208,8 @@ def test_a_kept_child_without_managed_fields_keeps_another_clients_owner(site, r
     with Running(registry, server.kubeconfig, None, [things.namespace]) as running:
         eventually(lambda: running.watcher.ended("reconcile"))
     things.patch("a", {"spec": {"pause": True}})
+    # The next operator's first list comes from the server's cache, which can lag.
+    eventually(lambda: api.get(f"{things.path}?resourceVersion=0").ok(200)["items"][0]["spec"].get("pause"))
     edit = {"ownerReferences": [*owners(), theirs], "annotations": {"opkit/keep": "true"}}
     patch(edit)
     assert "managedFields" not in patch({"managedFields": [{}]})
