@@ -208,14 +208,45 @@ def test_a_kept_child_without_managed_fields_keeps_another_clients_owner(site, r
     with Running(registry, server.kubeconfig, None, [things.namespace]) as running:
         eventually(lambda: running.watcher.ended("reconcile"))
     things.patch("a", {"spec": {"pause": True}})
-    # The next operator's first list comes from the server's cache, which can lag.
-    eventually(lambda: api.get(f"{things.path}?resourceVersion=0").ok(200)["items"][0]["spec"].get("pause"))
     edit = {"ownerReferences": [*owners(), theirs], "annotations": {"opkit/keep": "true"}}
     patch(edit)
     assert "managedFields" not in patch({"managedFields": [{}]})
     with Running(registry, server.kubeconfig, None, [things.namespace]):
         eventually(lambda: len(owners()) < 2)
     assert owners() == [theirs]
+
+
+@pytest.mark.rule("7.32")
+def test_an_apply_that_releases_a_child_without_managed_fields_removes_nothing_of_other_clients(site, registry):
+    server, api = site
+    things = Things(api, unique("test"))
+    api.post("/api/v1/namespaces", {"metadata": {"name": things.namespace}}).ok(201)
+    path = f"/api/v1/namespaces/{things.namespace}/configmaps"
+
+    # Without `owns`, only the handler releases the child.
+    @opkit.reconcile(*THINGS, registry=registry)
+    async def reconcile(body, spec, cluster):
+        child = config("child", spec.get("value", "1"))
+        await cluster.apply({**child, "data": {}} if spec.get("empty") else child, body)
+
+    def child():
+        return api.get(f"{path}/child").ok(200)
+
+    uid = api.post(path, config("other", "1")).ok(201)["metadata"]["uid"]
+    theirs = {"apiVersion": "v1", "kind": "ConfigMap", "name": "other", "uid": uid}
+    things.create("a")
+    with Running(registry, server.kubeconfig, None, [things.namespace]) as running:
+        eventually(lambda: running.watcher.ended("reconcile"))
+        owners = [*child()["metadata"]["ownerReferences"], theirs]
+        meta = {"ownerReferences": owners, "annotations": {"opkit/keep": "true"}, "managedFields": [{}]}
+        edited = api.patch(f"{path}/child", {"metadata": meta, "data": {"theirs": "1"}}, type=MERGE).ok(200)
+        assert "managedFields" not in edited["metadata"]
+        things.patch("a", {"spec": {"value": "2"}})
+        eventually(lambda: child()["data"]["value"] == "2")
+        assert child()["metadata"].get("ownerReferences") == [theirs]
+        things.patch("a", {"spec": {"empty": True}})
+        eventually(lambda: "value" not in child().get("data", {}))
+        assert child().get("data") == {"theirs": "1"}
 
 
 @pytest.mark.rule("7.38")
