@@ -46,7 +46,7 @@ def change(path, value, op="add"):
             "spec",
             id="PersistentVolumeClaim",
         ),
-        pytest.param(service(), change("/spec/clusterIP", "10.0.0.99"), "spec.clusterIPs[0]", id="Service"),
+        pytest.param(service(), change("/spec/clusterIP", "192.0.2.1"), "spec.clusterIPs[0]", id="Service"),
         pytest.param(BINDING, change("/roleRef/name", "y"), "roleRef", id="RoleBinding"),
         pytest.param(
             body("storage.k8s.io/v1", "StorageClass", provisioner="a.b/c"),
