@@ -82,6 +82,7 @@ async def in_the_memo(memo):
         (in_the_memo, "close"),
     ],
 )
+@pytest.mark.full(keep=9)  # each case runs the garbage collector
 def test_a_crash_fails_the_test(start, handler, ending):
     op = start(handler)
     if ending != "close":
@@ -124,6 +125,7 @@ async def looks_in_the_next_run(memo):
 
 @pytest.mark.parametrize("kill", [False, True])
 @pytest.mark.parametrize("handler", [awaits_it, looks_in_the_next_run])
+@pytest.mark.full(keep=4)
 def test_a_task_that_is_or_may_yet_be_awaited_passes(start, handler, kill):
     op = start(handler)
     restart(op, kill)
