@@ -8,7 +8,7 @@ from opkit._core.api.body import Raw, metadata
 from opkit._core.api.protocol import ClusterApi, PatchType, is_optional_request
 from opkit._core.api.resource import Resource
 from opkit._runtime.apply.request import ApplyRequest
-from opkit._runtime.apply.untracked import with_untracked_fields
+from opkit._runtime.writer.field_managers import with_untracked_owners
 from opkit.errors import Conflict, Forbidden, NotFound
 
 
@@ -39,7 +39,7 @@ async def get_if_allowed(server: ClusterApi, resource: Resource, body: Raw) -> R
 async def write_managed_fields(server: ClusterApi, request: ApplyRequest, live: Raw, entries: list[Raw]) -> bool:
     """Replace a child's `managedFields`. Return `False` if the child has changed since it was read."""
     if not metadata(live).get("managedFields"):
-        entries = with_untracked_fields(entries, live, request.body)
+        entries = with_untracked_owners(entries, live, request.body)
     patch = {"metadata": {"resourceVersion": metadata(live).get("resourceVersion"), "managedFields": entries}}
     return await patch_if_unchanged(server, request, live, patch, "merge")
 

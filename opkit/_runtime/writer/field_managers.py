@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterator
 
 from opkit._core.api.body import Raw, metadata
 from opkit._core.api.marks import OWNER_LABEL
+from opkit._core.api.owner_references import references_of
 from opkit._kubemodel import field_sets
 from opkit._kubemodel.field_sets import FieldPath, field, path_of, union
 
@@ -15,6 +16,9 @@ from opkit._kubemodel.field_sets import FieldPath, field, path_of, union
 _MAX_LENGTH = 128
 
 _SELECTOR = "/selector-"
+
+# The API server's name for the authors of an object without `managedFields`.
+_UNKNOWN_MANAGER = "before-first-apply"
 
 
 def field_manager(operator: str, controller: str) -> str:
@@ -155,6 +159,19 @@ def with_sole_owner(live: Raw, paths: Collection[FieldPath], manager: str, opera
         fields = field_sets.tree_of(entry)
         entries.append(field_sets.with_tree(entry, field_sets.difference(fields, field_sets.only(fields, paths))))
     return with_applied(entries, manager, live["apiVersion"], field_sets.only({}, paths), operation)
+
+
+def with_untracked_owners(entries: list[Raw], live: Raw, manifest: Raw) -> list[Raw]:
+    """
+    Return the first `managedFields` of an object, plus a manager for the owners that neither they nor a manifest have.
+
+    The server gives them one at the first apply, but not once any entry exists. An apply that drops its own owner
+    reference would then remove the whole list.
+    """
+    owners = field_sets.only({}, (owner_path(owner["uid"]) for owner in references_of(live)))
+    for ours in (field_sets.set_by(manifest, owners), *map(field_sets.tree_of, entries)):
+        owners = field_sets.difference(owners, ours)
+    return with_applied(entries, _UNKNOWN_MANAGER, live["apiVersion"], owners, "Update")
 
 
 def is_only_applied_by(live: Raw, path: FieldPath, manager: str) -> bool:

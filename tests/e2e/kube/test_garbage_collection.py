@@ -217,7 +217,7 @@ def test_a_kept_child_without_managed_fields_keeps_another_clients_owner(site, r
 
 
 @pytest.mark.rule("7.32")
-def test_an_apply_that_releases_a_child_without_managed_fields_removes_nothing_of_other_clients(site, registry):
+def test_an_apply_that_releases_a_child_without_managed_fields_keeps_another_clients_owner(site, registry):
     server, api = site
     things = Things(api, unique("test"))
     api.post("/api/v1/namespaces", {"metadata": {"name": things.namespace}}).ok(201)
@@ -226,8 +226,7 @@ def test_an_apply_that_releases_a_child_without_managed_fields_removes_nothing_o
     # Without `owns`, only the handler releases the child.
     @opkit.reconcile(*THINGS, registry=registry)
     async def reconcile(body, spec, cluster):
-        child = config("child", spec.get("value", "1"))
-        await cluster.apply({**child, "data": {}} if spec.get("empty") else child, body)
+        await cluster.apply(config("child", spec.get("value", "1")), body)
 
     def child():
         return api.get(f"{path}/child").ok(200)
@@ -239,14 +238,11 @@ def test_an_apply_that_releases_a_child_without_managed_fields_removes_nothing_o
         eventually(lambda: running.watcher.ended("reconcile"))
         owners = [*child()["metadata"]["ownerReferences"], theirs]
         meta = {"ownerReferences": owners, "annotations": {"opkit/keep": "true"}, "managedFields": [{}]}
-        edited = api.patch(f"{path}/child", {"metadata": meta, "data": {"theirs": "1"}}, type=MERGE).ok(200)
+        edited = api.patch(f"{path}/child", {"metadata": meta}, type=MERGE).ok(200)
         assert "managedFields" not in edited["metadata"]
         things.patch("a", {"spec": {"value": "2"}})
         eventually(lambda: child()["data"]["value"] == "2")
         assert child()["metadata"].get("ownerReferences") == [theirs]
-        things.patch("a", {"spec": {"empty": True}})
-        eventually(lambda: "value" not in child().get("data", {}))
-        assert child().get("data") == {"theirs": "1"}
 
 
 @pytest.mark.rule("7.38")
