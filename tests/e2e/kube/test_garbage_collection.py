@@ -185,16 +185,18 @@ def test_kept_children_survive_kubectl_prune_and_their_paused_owner(site, regist
     assert set(children()) == {"retained", "annotated", "patched"}
 
 
-@pytest.mark.rule("7.39")
-def test_a_kept_child_without_managed_fields_keeps_another_clients_owner(site, registry):
+@pytest.mark.rule("7.32", "7.39")
+@pytest.mark.parametrize("owns", [["configmaps"], []], ids=["released by the watch", "released by the handler"])
+def test_a_kept_child_without_managed_fields_keeps_another_clients_owner(site, registry, owns):
     server, api = site
     things = Things(api, unique("test"))
     api.post("/api/v1/namespaces", {"metadata": {"name": things.namespace}}).ok(201)
     path = f"/api/v1/namespaces/{things.namespace}/configmaps"
 
-    @opkit.reconcile(*THINGS, owns=["configmaps"], when=lambda spec: not spec.get("pause"), registry=registry)
-    async def reconcile(cluster):
-        await cluster.sync([config("child", "1")])
+    @opkit.reconcile(*THINGS, owns=owns, when=lambda spec: not spec.get("pause"), registry=registry)
+    async def reconcile(body, spec, cluster):
+        child = config("child", spec.get("value", "1"))
+        await (cluster.sync([child]) if owns else cluster.apply(child, body))
 
     def patch(meta):
         return api.patch(f"{path}/child", {"metadata": meta}, type=MERGE).ok(200)["metadata"]
@@ -207,42 +209,13 @@ def test_a_kept_child_without_managed_fields_keeps_another_clients_owner(site, r
     things.create("a")
     with Running(registry, server.kubeconfig, None, [things.namespace]) as running:
         eventually(lambda: running.watcher.ended("reconcile"))
-    things.patch("a", {"spec": {"pause": True}})
+    things.patch("a", {"spec": {"pause": True} if owns else {"value": "2"}})
     edit = {"ownerReferences": [*owners(), theirs], "annotations": {"opkit/keep": "true"}}
     patch(edit)
     assert "managedFields" not in patch({"managedFields": [{}]})
     with Running(registry, server.kubeconfig, None, [things.namespace]):
         eventually(lambda: len(owners()) < 2)
     assert owners() == [theirs]
-
-
-@pytest.mark.rule("7.32")
-def test_an_apply_that_releases_a_child_without_managed_fields_keeps_another_clients_owner(site, registry):
-    server, api = site
-    things = Things(api, unique("test"))
-    api.post("/api/v1/namespaces", {"metadata": {"name": things.namespace}}).ok(201)
-    path = f"/api/v1/namespaces/{things.namespace}/configmaps"
-
-    # Without `owns`, only the handler releases the child.
-    @opkit.reconcile(*THINGS, registry=registry)
-    async def reconcile(body, spec, cluster):
-        await cluster.apply(config("child", spec.get("value", "1")), body)
-
-    def child():
-        return api.get(f"{path}/child").ok(200)
-
-    uid = api.post(path, config("other", "1")).ok(201)["metadata"]["uid"]
-    theirs = {"apiVersion": "v1", "kind": "ConfigMap", "name": "other", "uid": uid}
-    things.create("a")
-    with Running(registry, server.kubeconfig, None, [things.namespace]) as running:
-        eventually(lambda: running.watcher.ended("reconcile"))
-        owners = [*child()["metadata"]["ownerReferences"], theirs]
-        meta = {"ownerReferences": owners, "annotations": {"opkit/keep": "true"}, "managedFields": [{}]}
-        edited = api.patch(f"{path}/child", {"metadata": meta}, type=MERGE).ok(200)
-        assert "managedFields" not in edited["metadata"]
-        things.patch("a", {"spec": {"value": "2"}})
-        eventually(lambda: child()["data"]["value"] == "2")
-        assert child()["metadata"].get("ownerReferences") == [theirs]
 
 
 @pytest.mark.rule("7.38")
