@@ -21,7 +21,7 @@ from opkit._core.timing.clock import Clock, time_of
 from opkit._endpoints.status.controllers import ControllerSnapshot, ObjectState, snapshots
 from opkit._endpoints.status.formatting import describe_triggers
 from opkit._endpoints.status.hosted import HostedSnapshot
-from opkit._runtime.controller.failure_events import normalize_message
+from opkit._runtime.recorder.failure_events import normalize_message
 from opkit._workqueue.requests import Request
 
 if TYPE_CHECKING:

@@ -8,9 +8,9 @@ from collections.abc import Iterable, Sequence
 from opkit._core.reconcile.triggers import Trigger
 from opkit._runtime.cache.predicates import PredicateChain
 from opkit._runtime.cache.store import EVERYONE, Change, ChangeType
+from opkit._runtime.conditions.error_tracker import ErrorTracker
+from opkit._runtime.conditions.health_triggers import HealthTriggers
 from opkit._runtime.controller.delete_queue import DeleteQueue
-from opkit._runtime.controller.error_tracker import ErrorTracker
-from opkit._runtime.controller.health_triggers import HealthTriggers
 from opkit._runtime.controller.reporter import Reporter
 from opkit._runtime.controller.results import Results
 from opkit._runtime.handlers.secondaries import Secondaries

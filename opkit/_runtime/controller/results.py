@@ -17,12 +17,12 @@ from opkit._core.api.health import HEALTH_CONDITIONS
 from opkit._core.api.resource import Resource, TrackedResource
 from opkit._core.config.defaults import DefaultsInEffect
 from opkit._core.reconcile.report import Outcome, Report, Subject
-from opkit._runtime.controller.error_tracker import ErrorTracker
-from opkit._runtime.controller.failure_events import FailureEvents
-from opkit._runtime.controller.health_edit import remove_health_changes
-from opkit._runtime.controller.managed_conditions import ManagedConditions, managed_conditions
+from opkit._runtime.conditions.error_tracker import ErrorTracker
+from opkit._runtime.conditions.health_edit import remove_health_changes
+from opkit._runtime.conditions.managed_conditions import ManagedConditions, managed_conditions
 from opkit._runtime.handlers.patch import Patch
 from opkit._runtime.handlers.run import Run
+from opkit._runtime.recorder.failure_events import FailureEvents
 from opkit._runtime.scheduling.retry_policy import RetryPolicy, is_free_retry
 from opkit._runtime.scheduling.throttle import Throttle
 from opkit._runtime.writer.baseline import Baseline, StalePatch

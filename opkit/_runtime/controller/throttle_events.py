@@ -6,7 +6,7 @@ import collections
 from collections.abc import Callable
 
 from opkit._core.api.body import Raw
-from opkit._runtime.controller.failure_events import is_event
+from opkit._runtime.recorder.failure_events import is_event
 from opkit._runtime.recorder.recorder import EventRecorder, event_action_of
 
 # One pause can delay thousands of objects, so a controller posts at most this many Events in this many seconds.

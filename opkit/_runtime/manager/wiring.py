@@ -27,14 +27,13 @@ from opkit._runtime.cache.predicates import FilterEvaluator, PredicateChain
 from opkit._runtime.cache.store import first_body
 from opkit._runtime.cache.view import View
 from opkit._runtime.children.own_finalizers import finalizer_name
+from opkit._runtime.conditions.error_tracker import ErrorTracker, ErrorTrackers
+from opkit._runtime.conditions.health_triggers import HealthTriggers
 from opkit._runtime.controller.calls import HandlerCalls
 from opkit._runtime.controller.children_cleanup import ChildrenCleanup
 from opkit._runtime.controller.delete_queue import DeleteQueue
-from opkit._runtime.controller.error_tracker import ErrorTracker, ErrorTrackers
 from opkit._runtime.controller.event_handler import EventHandler
-from opkit._runtime.controller.failure_events import FailureEvents
 from opkit._runtime.controller.finalizer_calls import FinalizerCalls
-from opkit._runtime.controller.health_triggers import HealthTriggers
 from opkit._runtime.controller.long_runs import warn_of_long_run
 from opkit._runtime.controller.reconciler import Reconciler
 from opkit._runtime.controller.reporter import Reporter
@@ -53,6 +52,7 @@ from opkit._runtime.manager.served_resource import Controller, ServedResource
 from opkit._runtime.observers.child_loops import ChildLoops
 from opkit._runtime.observers.decision_log import DecisionLog
 from opkit._runtime.observers.observer import Observers
+from opkit._runtime.recorder.failure_events import FailureEvents
 from opkit._runtime.resource.caches import Caches
 from opkit._runtime.resource.finalizers import FinalizerResults, Finalizers, kopf_finalizer_of
 from opkit._runtime.resource.kind import KindState

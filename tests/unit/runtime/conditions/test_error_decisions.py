@@ -2,7 +2,7 @@
 
 import pytest
 
-from opkit._runtime.controller.error_condition import Action, Facts, RunResult, decide
+from opkit._runtime.conditions.error_condition import Action, Facts, RunResult, decide
 
 ERROR = {"status": "False", "reason": "ReconcileFailed", "message": "web: boom"}
 TWO_ERRORS = {**ERROR, "message": "db: down\nweb: boom"}

@@ -11,8 +11,8 @@ import pytest
 import opkit
 from opkit.errors import RegistrationError
 from tests.support.kstatus import condition, health, kstatus
-from tests.unit.runtime.controller.test_conditions import without_subresource
-from tests.unit.runtime.controller.test_error_condition import EVERY_CHANGE, OTHER, Spec, Status, change, said
+from tests.unit.runtime.conditions.test_conditions import without_subresource
+from tests.unit.runtime.conditions.test_error_condition import EVERY_CHANGE, OTHER, Spec, Status, change, said
 from tests.unit.workqueue.backends.group import Group
 
 APPS = "apps.v1.example.com"

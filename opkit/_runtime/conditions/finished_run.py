@@ -6,9 +6,9 @@ import dataclasses
 
 from opkit._core.api.body import identity
 from opkit._core.reconcile.report import Outcome, Report, Subject
-from opkit._runtime.controller.error_condition import REASON_INVALID, RunResult
-from opkit._runtime.controller.error_tracker import ErrorTracker
-from opkit._runtime.controller.failure_events import REASON
+from opkit._runtime.conditions.error_condition import REASON_INVALID, RunResult
+from opkit._runtime.conditions.error_tracker import ErrorTracker
+from opkit._runtime.recorder.failure_events import REASON
 from opkit._runtime.scheduling.retry_policy import is_free_retry
 from opkit._workqueue.requests import Request
 from opkit.errors import shortened

@@ -11,7 +11,7 @@ import dataclasses
 import enum
 
 from opkit._core.api.body import Raw
-from opkit._runtime.controller.failure_events import REASON
+from opkit._runtime.recorder.failure_events import REASON
 
 REASON_INVALID = "InvalidSpec"
 ERROR_REASONS = (REASON, REASON_INVALID)

@@ -9,7 +9,7 @@ import pytest
 
 import opkit
 from opkit._apiserver.writes.options import Options
-from tests.unit.runtime.controller.test_conditions import without_subresource
+from tests.unit.runtime.conditions.test_conditions import without_subresource
 from tests.unit.workqueue.backends.group import Group
 
 WEBAPPS = ("example.com", "v1", "webapps")

@@ -17,7 +17,7 @@ from opkit._core.api.health import HEALTH_CONDITIONS, OBSERVED_GENERATION, READY
 from opkit._core.api.patches import merged
 from opkit._core.api.resource import TrackedResource
 from opkit._core.reconcile.report import Subject
-from opkit._runtime.controller.error_condition import (
+from opkit._runtime.conditions.error_condition import (
     content_hash,
     find_condition,
     is_error,

@@ -16,17 +16,17 @@ from opkit._core.api.health import (
 )
 from opkit._core.reconcile.report import Outcome
 from opkit._crd.objects import as_json
-from opkit._runtime.controller.error_condition import (
+from opkit._runtime.conditions.error_condition import (
     ERROR_REASONS,
     RunResult,
     find_condition,
     is_false,
     put_condition,
 )
-from opkit._runtime.controller.error_tracker import ErrorTracker
-from opkit._runtime.controller.failure_events import normalize_message
-from opkit._runtime.controller.finished_run import FinishedRun
-from opkit._runtime.controller.health_conditions import HealthFacts, State, decide_health
+from opkit._runtime.conditions.error_tracker import ErrorTracker
+from opkit._runtime.conditions.finished_run import FinishedRun
+from opkit._runtime.conditions.health_conditions import HealthFacts, State, decide_health
+from opkit._runtime.recorder.failure_events import normalize_message
 from opkit._runtime.scheduling.retry_policy import RetryPolicy, rerun
 from opkit._runtime.writer.patch_sender import UNSENDABLE
 from opkit._workqueue.requests import RESYNC_ONLY, Request

@@ -8,11 +8,11 @@ from opkit._core.api.health import HEALTH_CONDITIONS, READY
 from opkit._core.reconcile.report import Outcome, Report, Subject
 from opkit._core.reconcile.triggers import Trigger
 from opkit._crd.objects import as_json
-from opkit._runtime.controller.error_condition import Action, content_hash, find_condition, is_error, is_false
-from opkit._runtime.controller.error_edit import ErrorDecision, ErrorEdit
-from opkit._runtime.controller.error_tracker import ErrorTracker
-from opkit._runtime.controller.finished_run import FinishedRun
-from opkit._runtime.controller.health_edit import HealthEdit
+from opkit._runtime.conditions.error_condition import Action, content_hash, find_condition, is_error, is_false
+from opkit._runtime.conditions.error_edit import ErrorDecision, ErrorEdit
+from opkit._runtime.conditions.error_tracker import ErrorTracker
+from opkit._runtime.conditions.finished_run import FinishedRun
+from opkit._runtime.conditions.health_edit import HealthEdit
 from opkit._runtime.scheduling.retry_policy import RetryPolicy, rerun
 from opkit._runtime.writer.baseline import Baseline
 from opkit._workqueue.requests import Request

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from opkit._core.api.body import Raw
 from opkit._core.api.conditions import Conditions, applied
 from opkit._core.reconcile.report import Outcome
-from opkit._runtime.controller.error_condition import (
+from opkit._runtime.conditions.error_condition import (
     Action,
     Facts,
     content_hash,
@@ -18,8 +18,8 @@ from opkit._runtime.controller.error_condition import (
     is_false,
     put_condition,
 )
-from opkit._runtime.controller.failure_events import failure_key, normalize_message
-from opkit._runtime.controller.finished_run import FinishedRun
+from opkit._runtime.conditions.finished_run import FinishedRun
+from opkit._runtime.recorder.failure_events import failure_key, normalize_message
 from opkit.errors import is_permanent, is_temporary
 
 

@@ -8,8 +8,8 @@ from opkit._core.api.body import Raw, is_deleting, metadata
 from opkit._core.api.conditions import stored
 from opkit._core.api.health import READY, is_observed, observed_generation
 from opkit._runtime.cache.store import Change, ChangeType
-from opkit._runtime.controller.error_condition import find_condition
-from opkit._runtime.controller.error_tracker import ErrorTracker
+from opkit._runtime.conditions.error_condition import find_condition
+from opkit._runtime.conditions.error_tracker import ErrorTracker
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
