@@ -26,9 +26,9 @@ from opkit._runtime.conditions.error_condition import (
 from opkit._runtime.conditions.error_tracker import ErrorTracker
 from opkit._runtime.conditions.finished_run import FinishedRun
 from opkit._runtime.conditions.health_conditions import HealthFacts, State, decide_health
+from opkit._runtime.patching.facts import UNSENDABLE
 from opkit._runtime.recorder.failure_events import normalize_message
 from opkit._runtime.scheduling.retry_policy import RetryPolicy, rerun
-from opkit._runtime.writer.patch_sender import UNSENDABLE
 from opkit._workqueue.requests import RESYNC_ONLY, Request
 
 # Seconds between runs while the CRD lacks `observedGeneration`. Adding that field causes no event for its objects.

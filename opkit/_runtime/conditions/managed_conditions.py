@@ -3,19 +3,19 @@
 from __future__ import annotations
 
 from opkit._core.api.body import Raw, metadata
-from opkit._core.api.conditions import Conditions, applied, is_changed, stored
+from opkit._core.api.conditions import Conditions, is_changed, stored
 from opkit._core.api.health import HEALTH_CONDITIONS, READY
 from opkit._core.reconcile.report import Outcome, Report, Subject
 from opkit._core.reconcile.triggers import Trigger
-from opkit._crd.objects import as_json
 from opkit._runtime.conditions.error_condition import Action, content_hash, find_condition, is_error, is_false
 from opkit._runtime.conditions.error_edit import ErrorDecision, ErrorEdit
 from opkit._runtime.conditions.error_tracker import ErrorTracker
 from opkit._runtime.conditions.finished_run import FinishedRun
 from opkit._runtime.conditions.health_edit import HealthEdit
+from opkit._runtime.patching.conditions_edit import ConditionsEdit
 from opkit._runtime.scheduling.retry_policy import RetryPolicy, rerun
-from opkit._runtime.writer.baseline import Baseline
 from opkit._workqueue.requests import Request
+from opkit.errors import ApiError
 
 
 def managed_conditions(
@@ -63,7 +63,7 @@ def _may_need_error(run: FinishedRun) -> bool:
 
 
 class ManagedConditions:
-    """Turn an object's stored conditions into those to write: the handler's changes, the errors and the health."""
+    """Add the errors and the health to the conditions that a handler wants."""
 
     def __init__(self, run: FinishedRun, health: HealthEdit | None = None) -> None:
         self.subject = run.subject
@@ -71,12 +71,8 @@ class ManagedConditions:
         self._tracker = run.tracker
         self._errors = ErrorEdit(run)
         self._health = health
-        self._changes: Conditions | None = None
-        self._listed: list[Raw] | None = None
-        """The whole list, if the handler has put it into its patch."""
-        self._baseline = Baseline(run.subject.body)
         self._needs_more_runs = False
-        self.has_error = False
+        self._has_error = False
         """Whether any call has returned conditions that report this controller's failure."""
 
     @property
@@ -92,35 +88,34 @@ class ManagedConditions:
             return False
         return not is_false(find_condition(stored(self._tracker.body_of(run.uid) or {}) or [], self._tracker.type))
 
-    def take(self, patch: Raw, changes: Conditions | None, baseline: Baseline) -> tuple[Raw, Raw]:
-        """Take over a handler's condition changes. Return the rest of its patch: the other parts, and the status."""
-        self._changes = changes if changes is None or self._health is None else self._health.allowed(changes)
-        self._baseline = baseline
-        rest = dict(patch)
-        status = rest.get("status")
-        if not isinstance(status, dict):
-            return rest, {}
-        if "conditions" in status:
-            self._listed = stored({"status": {"conditions": as_json(status["conditions"])}})
-            if self._listed is None:
-                return rest, {}  # not a list of conditions, which is for the server to judge
-        del rest["status"]
-        return rest, {key: value for key, value in status.items() if key != "conditions"}
+    @property
+    def has_failed(self) -> bool:
+        """Return whether the reconcile has failed so far."""
+        return self._run.report.outcome is Outcome.FAILURE
 
-    def drop_changes(self) -> bool:
-        """Discard the handler's condition changes, and return whether there were any."""
-        had_changes = self._changes is not None or self._listed is not None
-        self._changes = None
-        self._listed = None
-        return had_changes
+    def allowed(self, changes: Conditions | None) -> Conditions | None:
+        """Return those of a handler's changes that its controller may make."""
+        return changes if changes is None or self._health is None else self._health.allowed(changes)
 
-    def __call__(self, before: list[Raw]) -> list[Raw]:
-        wanted = self._with_handlers_changes(before)
+    def note_rejected(self, error: ApiError) -> None:
+        """Explain why the API server rejects conditions that were sent without other fields."""
+        if self._has_error:
+            self._tracker.note_rejected(self.subject, error)
+
+    def unexplained(self, dropped: list[str]) -> list[str]:
+        """Warn if the API server has dropped the error condition, or else return the dropped fields."""
+        if not self._has_error or {"status", "status.conditions"}.isdisjoint(dropped):
+            return dropped
+        self._tracker.note_pruned(self.subject)
+        return []
+
+    def complete(self, before: list[Raw], wanted: list[Raw], edit: ConditionsEdit) -> list[Raw]:
+        """Return the conditions that the handler wants, with the errors and the health. `before` is stored."""
         decisions = [
-            self._errors.decide(type_, before, wanted, is_set=type_ == self._tracker.type and self._is_set(type_))
+            self._errors.decide(type_, before, wanted, is_set=self._is_set(edit, type_))
             for type_ in self._tracker.group.by_type
         ]
-        self.has_error |= self._tracker.type is not None and self._run.has_failed
+        self._has_error |= self._tracker.type is not None and self._run.has_failed
         self._needs_more_runs = self._calls_for_more_runs(decisions, before)
         if self._health is None:
             return self._errors.carry_out(decisions, wanted)
@@ -128,20 +123,14 @@ class ManagedConditions:
         for_health = [decision for decision in decisions if decision.type in HEALTH_CONDITIONS]
         for_others = [decision for decision in decisions if decision.type not in HEALTH_CONDITIONS]
         ready = find_condition(self._errors.carry_out(for_health, wanted), READY)
-        return self._health.complete(self._errors.carry_out(for_others, wanted), before, ready, self._changes)
+        return self._health.complete(self._errors.carry_out(for_others, wanted), before, ready, edit.changes)
 
-    def _with_handlers_changes(self, before: list[Raw]) -> list[Raw]:
-        conditions = before
-        if self._listed is not None:
-            conditions = self._baseline.list_to_store(("status", "conditions"), self._listed, before)
-        return conditions if self._changes is None else applied(self._changes, conditions)
-
-    def _is_set(self, type_: str) -> bool:
+    def _is_set(self, edit: ConditionsEdit, type_: str) -> bool:
         """Return whether the handler set or removed a condition. A copy of the one that it received does not count."""
-        if self._listed is None:
-            return self._changes is not None and is_changed(self._changes, type_)
+        if edit.listed is None:
+            return edit.changes is not None and is_changed(edit.changes, type_)
         received = find_condition(stored(self.subject.body) or [], type_)
-        return content_hash(find_condition(self._listed, type_)) != content_hash(received)
+        return content_hash(find_condition(edit.listed, type_)) != content_hash(received)
 
     def _calls_for_more_runs(self, decisions: list[ErrorDecision], before: list[Raw]) -> bool:
         """Return whether a cleared error may have replaced a handler's condition, or kept one from being set."""

@@ -214,7 +214,7 @@ class HandlerCalls:
                 # Deliver a pending cancellation here, not in the code that follows.
                 if (task := asyncio.current_task()) is not None and task.cancelling():
                     await asyncio.sleep(0)
-                elif "patch" in run.__dict__:  # an invalid model must not replace a cancellation
+                elif "patch" in run.received:  # an invalid model must not replace a cancellation
                     self._results.complete_patch(run)
             report = Report(Outcome.SUCCESS) if returned is None else _report_of(returned, handler)
         except asyncio.CancelledError as error:
@@ -273,9 +273,8 @@ class HandlerCalls:
         report.handler = handler.name
         report.duration = self._clock.now() - started
         self._count(handler, report.outcome, report.duration)
-        made = run.__dict__  # holds only the arguments that the handler used
-        report.patch = made.get("patch") or None
-        if "conditions" in made and are_changed(run.conditions):
+        report.patch = run.patch or None if "patch" in run.received else None
+        if "conditions" in run.received and are_changed(run.conditions):
             report.conditions = run.conditions
         if self._plan.error_condition is not None:
             report.saw_conditions = _saw_conditions(handler, run)

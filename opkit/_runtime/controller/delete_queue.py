@@ -27,7 +27,7 @@ from opkit._runtime.controller.calls import HandlerCalls
 from opkit._runtime.controller.reporter import Reporter
 from opkit._runtime.controller.results import Results
 from opkit._runtime.controller.run_spans import traced
-from opkit._runtime.writer.baseline import StalePatch
+from opkit._runtime.patching.facts import StalePatch
 from opkit._runtime.writer.writer import ObjectGone, Writer
 from opkit._workqueue.coordinator import ControllerQueue, Coordinator
 from opkit._workqueue.queue import Added, InMemoryQueue

@@ -18,12 +18,12 @@ from opkit._registry.plan.parts import Finalizer
 from opkit._runtime.controller.calls import HandlerCalls
 from opkit._runtime.controller.children_cleanup import ChildrenCleanup
 from opkit._runtime.controller.results import Results
+from opkit._runtime.patching.unsent import UnsentPatches
 from opkit._runtime.resource.finalizers import Finalizers
 from opkit._runtime.resource.selection import ControllerSelector, Selection
 from opkit._runtime.sources.object_usage import ObjectUsage
 from opkit._runtime.sources.usage_graph import Node
 from opkit._runtime.sources.wait_reports import WaitReports
-from opkit._runtime.writer.unsent import UnsentPatches
 from opkit._runtime.writer.writer import ObjectGone, Writer
 from opkit._workqueue.requests import Request
 from opkit.errors import ApiError

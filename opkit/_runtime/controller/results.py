@@ -8,13 +8,13 @@ import asyncio
 import functools
 import logging
 import random
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from typing import Any
 
 from opkit._core.api.body import Raw, identity
-from opkit._core.api.conditions import applied, are_changed, without_changes
+from opkit._core.api.conditions import are_changed, without_changes
 from opkit._core.api.health import HEALTH_CONDITIONS
-from opkit._core.api.resource import Resource, TrackedResource
+from opkit._core.api.resource import TrackedResource
 from opkit._core.config.defaults import DefaultsInEffect
 from opkit._core.reconcile.report import Outcome, Report, Subject
 from opkit._runtime.conditions.error_tracker import ErrorTracker
@@ -22,19 +22,18 @@ from opkit._runtime.conditions.health_edit import remove_health_changes
 from opkit._runtime.conditions.managed_conditions import ManagedConditions, managed_conditions
 from opkit._runtime.handlers.patch import Patch
 from opkit._runtime.handlers.run import Run
+from opkit._runtime.patching.decisions import Progress, plan
+from opkit._runtime.patching.executor import PatchExecutor
+from opkit._runtime.patching.facts import Facts, StalePatch
+from opkit._runtime.patching.repeated_conflicts import RepeatedConflicts
+from opkit._runtime.patching.unsent import UnsentPatch, UnsentPatches
 from opkit._runtime.recorder.failure_events import FailureEvents
 from opkit._runtime.scheduling.retry_policy import RetryPolicy, is_free_retry
 from opkit._runtime.scheduling.throttle import Throttle
-from opkit._runtime.writer.baseline import Baseline, StalePatch
-from opkit._runtime.writer.patch_sender import UNSENDABLE, ConditionsEdit, PatchSender
-from opkit._runtime.writer.rejected_status import is_about_values
-from opkit._runtime.writer.repeated_conflicts import CallConflicts, RepeatedConflicts
-from opkit._runtime.writer.unsent import UnsentPatch, UnsentPatches
 from opkit._runtime.writer.writer import ObjectGone, Writer
 from opkit._workqueue.requests import Request
 from opkit.errors import (
     ApiError,
-    Invalid,
     NotFound,
     describe,
     errors_in,
@@ -104,22 +103,19 @@ class Results:
 
     def keep(self, run: Run, subject: Subject) -> None:
         """Keep the patch and the conditions of a handler call that has just ended, until they are delivered."""
-        made = run.__dict__  # holds only the arguments that the handler used
-        conditions = run.conditions if "conditions" in made and are_changed(run.conditions) else None
+        patch = run.patch if "patch" in run.received else {}
+        conditions = run.conditions if "conditions" in run.received and are_changed(run.conditions) else None
         if self._errors is not None and self._errors.group.has_health(subject):
             # The health depends on how the run ends, so only `settle` writes it.
-            remove_health_changes(made.get("patch", {}), subject.body)
+            remove_health_changes(patch, subject.body)
             conditions = conditions and without_changes(conditions, HEALTH_CONDITIONS)
-        if made.get("patch") or conditions is not None:
-            written_by = (self._controller, identity(run.raw))
-            patch = made.get("patch", {})
-            baseline = _new_baseline(subject, patch) if "patch" in made else Baseline(subject.body, run.own_writes)
+        if patch or conditions is not None:
+            facts, is_incomplete = _facts(subject, patch)._replace(own_writes=run.own_writes), _lacks_edits(patch)
             if reads := run.own_reads:
-                baseline.note_reads([*reads, *(response for _, response in run.own_writes)], _unseen_parts(run))
+                facts = facts.with_reads([*reads, *(response for _, response in run.own_writes)], run.unseen_parts())
+            progress, written_by = Progress(facts, is_incomplete), (self._controller, identity(run.raw))
             self._unsent.add(
-                UnsentPatch(
-                    subject, baseline, patch, conditions, written_by, self._manager, is_incomplete=baseline.is_partial
-                )
+                UnsentPatch(subject, progress, patch, conditions, written_by, self._manager, is_incomplete)
             )
 
     async def settle(self, request: Request, report: Report) -> Request | None:
@@ -127,10 +123,8 @@ class Results:
         Send a finished reconcile's patch, record its outcome, and return the retry, requeue or resync to queue, if any.
         """
         edit = self._edit_for(request, report)
-        if edit is not None:
-            await self._write_with_error(report, edit)
-        elif (report.patch is not None or report.conditions is not None) and report.outcome is not Outcome.CANCELLED:
-            await self._write(report, self.deliver(report))
+        if report.outcome is not Outcome.CANCELLED:
+            await self._send(report, functools.partial(self._fail, report), edit)
         self._unsent.release(report.subject)
         if report.outcome is Outcome.SUCCESS:
             if self.failing:
@@ -164,131 +158,89 @@ class Results:
         if self.failing.pop(uid, None) is not None and self._failures is not None:
             self._failures.forget(uid)
 
-    async def _write_with_error(self, report: Report, edit: ManagedConditions) -> None:
-        """
-        Send a handler's patch, and set or clear the error condition.
-
-        The conditions go last, so that a rejected patch does not make the object look ready for a moment.
-        """
-        patch, conditions, subject = report.patch or {}, report.conditions, edit.subject
-        report.patch = report.conditions = None
-        status: dict[str, Any] = {}
-        is_rejected = False
-        baseline = self._baseline(report, subject, patch)
-
-        async def send_rest() -> None:
-            nonlocal status
-            if conditions is not None:
-                _check_status(patch)
-            rest, status = edit.take(patch, conditions, baseline)
-            if rest:
-                self._warn_of_drop(subject, await self._send(subject, baseline, rest, None))
-
-        async def send_status(fields: dict[str, Any]) -> None:
-            nonlocal is_rejected
-            assert self._errors is not None
-            try:
-                lost = await self._send(subject, baseline, {"status": fields}, edit, reads_live=edit.needs_read)
-            except ApiError as error:
-                is_rejected = is_about_values(error) or isinstance(error, StalePatch)
-                if isinstance(error, Invalid) and edit.has_error and not fields:
-                    self._errors.note_rejected(subject, error)
-                raise
-            if edit.has_error and not {"status", "status.conditions"}.isdisjoint(lost):
-                self._errors.note_pruned(subject)
-            else:
-                self._warn_of_drop(subject, lost)
-
-        conflicts = baseline.conflicts
-        await self._write(report, send_rest())
-        outcome = report.outcome
-        is_stored = await self._write(report, send_status(status))
-        if not is_stored and is_rejected and status:
-            is_stored = await self._write(report, send_status({}))
-        # The handler's conditions may be what the server rejects, so send the error alone.
-        if not is_stored and (
-            edit.drop_changes() or status or report.outcome is not outcome or baseline.version is not None
-        ):
-            baseline = Baseline(baseline.newest(), is_partial=True)  # without the handler's resource version
-            await self._write(report, send_status({}))
-        if conflicts is not None:
-            conflicts.note_written(self._writer.newest(subject.resource, subject.body))
-
-    async def _write(self, report: Report, sending: Awaitable[None]) -> bool:
-        """
-        Await a write, and return `False` if it failed. That fails the reconcile, but does not replace an earlier error.
-        """
-        try:
-            await sending
-        except ApiError as error:
-            if isinstance(error, NotFound) and error.is_about_an_object:
-                return True  # the object was deleted, and the watch will report it
-            if is_not_leading(error):
-                raise asyncio.CancelledError from error  # the next leader repeats this reconcile
-            if report.outcome is Outcome.FAILURE:
-                is_stale = isinstance(error, StalePatch)
-                if not (is_stale and isinstance(report.error, StalePatch)):
-                    self.warn(report, "The patch of the failed reconcile also failed: %s", error)
-                may_succeed_later = is_stale or error.status in (0, 429) or error.status >= 500
-                report.is_unsaved |= may_succeed_later and not report.by_runtime
-            else:
-                report.by_runtime = True
-                report.fail(f"the patch failed: {error}", error)
-            return False
-        except UNSENDABLE as error:
-            if report.outcome is not Outcome.FAILURE:
-                report.fail(f"the patch can't be sent: {describe(error)}", error)
-            else:
-                self.warn(report, "The patch of the failed reconcile can't be sent: %s", describe(error))
-            return False
-        return True
+    def _fail(self, report: Report, error: Exception) -> None:
+        """Fail a reconcile whose patch has failed, but don't replace an earlier error."""
+        if isinstance(error, NotFound) and error.is_about_an_object:
+            return  # the object was deleted, and the watch will report it
+        if is_not_leading(error):
+            raise asyncio.CancelledError from error  # the next leader repeats this reconcile
+        if report.outcome is not Outcome.FAILURE and isinstance(error, ApiError):
+            report.by_runtime = True
+            report.fail(f"the patch failed: {error}", error)
+        elif report.outcome is not Outcome.FAILURE:
+            report.fail(f"the patch can't be sent: {describe(error)}", error)
+        elif isinstance(error, ApiError):
+            is_stale = isinstance(error, StalePatch)
+            if not (is_stale and isinstance(report.error, StalePatch)):
+                self.warn(report, "The patch of the failed reconcile also failed: %s", error)
+            may_succeed_later = is_stale or error.status in (0, 429) or error.status >= 500
+            report.is_unsaved |= may_succeed_later and not report.by_runtime
+        else:
+            self.warn(report, "The patch of the failed reconcile can't be sent: %s", describe(error))
 
     async def send_now(self, report: Report) -> None:
         """Send a finalizer's patch. A failure must not block the deletion, so only a new conflict fails the call."""
         kept = self._unsent.of(report.subject) if report.subject is not None else None
-        has_written = kept is not None and bool(kept.baseline.own_writes)
-        try:
-            await self.deliver(report)
-        except (ApiError, *UNSENDABLE) as error:
-            conflict = None
+        has_written = kept is not None and bool(kept.progress.facts.own_writes)
+        errors: list[Exception] = []
+        await self._send(report, errors.append)
+        conflict = None
+        if kept is not None and not self._unsent.follows_another(kept):
+            facts = kept.progress.facts
             # A handler's own write outdates the resource version that it has received, in every call.
-            if kept is not None and not (has_written and kept.baseline.version is not None):
-                conflict = None if self._unsent.follows_another(kept) else kept.baseline.conflict
-            if conflict is not None and kept is not None and kept.baseline.conflicts is not None:
-                conflict = None if kept.baseline.conflicts.abandons(conflict.paths) else conflict
-            if conflict is not None and report.outcome is Outcome.SUCCESS:
-                report.fail(f"the patch failed: {conflict}", conflict)
-            else:
-                self.warn(report, "The patch of %s failed: %s", report.handler, error)
+            conflict = None if has_written and facts.version is not None else kept.progress.conflict
+            if (
+                conflict
+                and facts.history
+                and self._conflicts.abandons(kept.subject, report.handler, facts.history, conflict.paths)
+            ):
+                conflict = None
+        if conflict is not None and report.outcome is Outcome.SUCCESS:
+            report.fail(f"the patch failed: {conflict}", conflict)
+        elif errors:
+            self.warn(report, "The patch of %s failed: %s", report.handler, errors[0])
         self._unsent.release(report.subject)
 
-    async def deliver(self, report: Report, live: Raw | None = None) -> None:
-        """
-        Send a handler's patch: the status to the status subresource if there is one, and the rest to the object.
-
-        Each part is a separate API request, and is sent even if the other fails. Raises `ApiError`, or `ValueError` if
-        the handler has set conditions through both `patch` and `conditions`. For `live`, see `Baseline`.
-        """
-        patch, conditions, subject = report.patch or {}, report.conditions, report.subject
+    async def _send(
+        self,
+        report: Report,
+        on_failure: Callable[[Exception], None],
+        managed: ManagedConditions | None = None,
+        live: Raw | None = None,
+    ) -> None:
+        """Send a handler's patch and conditions, with any that opkit manages. For `live`, see `Facts`."""
+        patch, changes, subject = report.patch or {}, report.conditions, managed.subject if managed else report.subject
         report.patch = report.conditions = None
-        if subject is None or not (patch or conditions is not None):
+        if subject is None or not (patch or changes is not None or managed):
             return
-        if conditions is not None:
-            _check_status(patch)
-        edit = functools.partial(applied, conditions) if conditions is not None else None
-        baseline = self._baseline(report, subject, patch)
-        baseline.live = live
-        self._warn_of_drop(subject, await self._send(subject, baseline, patch, edit))
-
-    def _baseline(self, report: Report, subject: Subject, patch: dict[str, Any]) -> Baseline:
-        if (kept := self._unsent.of(subject)) is None:
-            return _new_baseline(subject, patch)
-        if kept.baseline.conflicts is None:
-            now = self._now()
-            kept.baseline.conflicts = CallConflicts(
-                self._conflicts, subject, report.handler, now - report.duration, now
-            )
-        return kept.baseline
+        if changes is not None and (mistake := _contradiction(patch)):
+            on_failure(ValueError(mistake))
+            patch, changes = {}, None
+        served = self._resource.current
+        if subject.resource.namespaced != served.namespaced:
+            # A CRD's scope is immutable, so the CRD was recreated and its old objects were deleted.
+            on_failure(ObjectGone.was(subject.body))
+            return
+        kept = self._unsent.of(subject)
+        progress = kept.progress if kept else Progress(_facts(subject, patch)._replace(live=live), _lacks_edits(patch))
+        facts, now = progress.facts, self._now()
+        if kept and facts.history is None:
+            facts = facts._replace(history=self._conflicts.take(subject, report.handler, now - report.duration, now))
+        resources = (served,) if subject.resource == served else (subject.resource, served)
+        changes = managed.allowed(changes) if managed else changes
+        progress = plan(progress._replace(facts=facts, resources=resources), patch, changes, managed)
+        written_by = (self._controller, identity(subject.body))
+        executor = PatchExecutor(self._writer, progress, written_by=written_by, manager=self._manager)
+        try:
+            await executor.run(on_failure)
+        finally:
+            self._conflicts.record(subject, report.handler, executor.progress.facts.resolutions)
+            if kept:
+                kept.progress = executor.progress
+        if managed and kept:
+            self._conflicts.note_written(report.handler, self._writer.newest(subject.resource, subject.body))
+        if managed or not executor.progress.errors:
+            self._warn_of_drop(subject, managed.unexplained(executor.dropped) if managed else executor.dropped)
 
     def _warn_of_drop(self, subject: Subject, lost: list[str]) -> None:
         if lost and not self._has_warned_of_drop:
@@ -300,48 +252,6 @@ class Results:
                 extra=subject.log_fields(),
             )
 
-    async def _send(
-        self,
-        subject: Subject,
-        baseline: Baseline,
-        patch: dict[str, Any],
-        conditions: ConditionsEdit | None,
-        *,
-        reads_live: bool = False,
-    ) -> list[str]:
-        """Send a patch to the API version that it was made for, and return the fields that the server dropped."""
-        served = self._resource.current
-        if subject.resource.namespaced != served.namespaced:
-            # A CRD's scope is immutable, so the CRD was recreated and its old objects were deleted.
-            raise ObjectGone.was(subject.body)
-
-        managed = conditions if isinstance(conditions, ManagedConditions) else None
-
-        def send(resource: Resource) -> Awaitable[list[str]]:
-            sender = PatchSender(
-                self._writer,
-                resource,
-                baseline,
-                written_by=(self._controller, identity(subject.body)),
-                manager=self._manager,
-                on_error=functools.partial(self._unsent.note_failure, subject),
-                defers_conditions=managed is not None,
-                observed_generation=None if managed is None else managed.observed_generation,
-            )
-            return sender.send(patch, conditions, reads_live=reads_live)
-
-        if subject.resource == served:
-            return await send(served)
-        was_partial = baseline.is_partial
-        try:
-            # Prefer the reconcile's API version. If that is no longer served, fall back to the current one.
-            return await send(subject.resource)
-        except NotFound as error:
-            if error.is_about_an_object:
-                raise
-            baseline.is_partial = was_partial
-            return await send(self._resource.current)
-
     async def send_last_patch(self, report: Report, *, lives: bool, live: Raw | None = None) -> None:
         """
         Send a delete handler's patch if the object still exists and only stopped matching the selector. Otherwise,
@@ -350,7 +260,7 @@ class Results:
         if report.patch is None and report.conditions is None:
             return
         if lives:
-            await self._write(report, self.deliver(report, live))
+            await self._send(report, functools.partial(self._fail, report), live=live)
         else:
             self.warn(
                 report,
@@ -413,26 +323,21 @@ def _is_expected(error: BaseException) -> bool:
     return is_temporary(error) or is_permanent(error) or isinstance(error, ApiError)
 
 
-def _new_baseline(subject: Subject, patch: dict[str, Any]) -> Baseline:
+def _facts(subject: Subject, patch: dict[str, Any]) -> Facts:
     if isinstance(patch, Patch):
-        return Baseline(subject.body, patch._own_writes, patch._unedited_fields, is_partial=patch._lacks_edits)
-    return Baseline(subject.body)
+        return Facts(subject.body, patch._own_writes, patch._unedited_fields)
+    return Facts(subject.body)
 
 
-def _unseen_parts(run: Run) -> list[str]:
-    """Return the top-level fields of the object that a finished handler call has not been given in any form."""
-    made = run.__dict__  # holds only the arguments that the handler used
-    has_status_model = "patch" in made and run.patch._edit is not None
-    if has_status_model or run.handler.typed or run.handler.clients or "body" in made or "secondary" in made:
-        return []
-    arguments = {"spec": ["spec"], "status": ["status", "conditions"], "metadata": ["meta"]}
-    return [part for part, names in arguments.items() if made.keys().isdisjoint(names)]
+def _lacks_edits(patch: dict[str, Any]) -> bool:
+    return isinstance(patch, Patch) and patch._lacks_edits
 
 
-def _check_status(patch: dict[str, Any]) -> None:
-    """Raise `ValueError` if a patch conflicts with the conditions that the same handler has set."""
+def _contradiction(patch: dict[str, Any]) -> str | None:
+    """Return how a patch contradicts the conditions that the same handler has set, if it does."""
     status = patch.get("status", {})
     if not isinstance(status, dict):
-        raise ValueError("the handler has set both `patch.status` as a whole and `conditions`; set its fields instead")
+        return "the handler has set both `patch.status` as a whole and `conditions`; set its fields instead"
     if "conditions" in status:
-        raise ValueError('the handler has set both `patch.status["conditions"]` and `conditions`; use one of them')
+        return 'the handler has set both `patch.status["conditions"]` and `conditions`; use one of them'
+    return None

@@ -10,8 +10,8 @@ from opkit._core.reconcile.external_fields import ExternalFields
 from opkit._core.reconcile.report import Subject
 from opkit._runtime.cache.store import Store, WrittenBy
 from opkit._runtime.external.state import ExternalState
+from opkit._runtime.patching.unsent import UnsentPatches
 from opkit._runtime.writer.own_writes import OwnWrite
-from opkit._runtime.writer.unsent import UnsentPatches
 from opkit._runtime.writer.writer import Writer
 
 

@@ -35,9 +35,10 @@ from opkit._runtime.external.caller import Caller
 from opkit._runtime.external.evidence import EvidenceReader
 from opkit._runtime.external.phases import Absence
 from opkit._runtime.external.reports import Reports
-from opkit._runtime.writer.baseline import Baseline
+from opkit._runtime.patching.decisions import Progress
+from opkit._runtime.patching.facts import Facts
+from opkit._runtime.patching.unsent import UnsentPatch
 from opkit._runtime.writer.own_writes import as_known
-from opkit._runtime.writer.unsent import UnsentPatch
 from opkit._runtime.writer.writer import version_of
 from opkit.errors import ApiError, Conflict, OpkitError, describe
 
@@ -262,8 +263,8 @@ class Executor:
         # If this run can't deliver it, it is sent before the next one, or before another process takes over.
         subject = dataclasses.replace(caller.subject)
         patch = {"status": {self.name: value}}
-        baseline = Baseline(subject.body, caller.own_writes)
-        caller.unsent.add(UnsentPatch(subject, baseline, patch, None, caller.written_by, caller.manager))
+        progress = Progress(Facts(subject.body, caller.own_writes))
+        caller.unsent.add(UnsentPatch(subject, progress, patch, None, caller.written_by, caller.manager))
         version = UNKNOWN
         try:
             stored = await self._store(value)

@@ -239,7 +239,9 @@ class Invoker:
                 made[name] = makers[name](source)
             if made[name] is not None or name not in kept.without_value:
                 arguments[name] = made[name]
+        source.received = names
         if handler.object_argument is not None:
+            source.received = names | {"body"}
             is_both = handler.object_argument in handler.arguments
             arguments[handler.object_argument] = BodyAndExternal.of_run(source) if is_both else source.body
         for parameter, library in handler.clients:

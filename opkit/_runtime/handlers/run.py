@@ -13,7 +13,7 @@ import contextvars
 import datetime
 import inspect
 import logging
-from collections.abc import Callable, Coroutine, Iterable, Mapping, MutableMapping, Sequence
+from collections.abc import Callable, Collection, Coroutine, Iterable, Mapping, MutableMapping, Sequence
 from typing import Any, ClassVar, NoReturn, Protocol, TypeVar
 
 from opkit._aliases.names import HANDLER_ARGUMENTS
@@ -100,6 +100,9 @@ class Source:
     thread: int | None = None
     """The ID of the thread in which a synchronous handler is running."""
 
+    received: Collection[str] = ()
+    """The names of the arguments that the handler has received. The object under another name counts as `body`."""
+
     calls: Calls
     """
     The record of the handler's `cluster` calls, to detect a forgotten `await`. Set only if the handler takes `cluster`.
@@ -171,6 +174,8 @@ def _body(source: ObjectSource) -> Body:
 
 
 _PARTS = frozenset({"spec", "status"})
+
+_ARGUMENTS_OF_PARTS = {"spec": {"spec"}, "status": {"status", "conditions"}, "metadata": {"meta"}}
 
 OBJECT_MAKERS: Makers = {
     # Each part is copied only on request. An empty part comes from the body, to share its edits.
@@ -348,6 +353,13 @@ class Run(ObjectSource):
         if "errors" in self.__dict__:
             return (*_WITH_EXTERNAL, "errors")
         return _WITH_EXTERNAL if self.reason is None else (*_ALL, "reason")
+
+    def unseen_parts(self) -> list[str]:
+        """Return the top-level fields of the object that the finished handler has not been given in any form."""
+        has_model = self.handler.typed or ("patch" in self.received and self.patch._edit is not None)
+        if has_model or self.handler.clients or "body" in self.received or "secondary" in self.received:
+            return []
+        return [part for part, names in _ARGUMENTS_OF_PARTS.items() if names.isdisjoint(self.received)]
 
     def log_fields(self) -> dict[str, Any]:
         """

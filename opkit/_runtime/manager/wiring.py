@@ -52,6 +52,7 @@ from opkit._runtime.manager.served_resource import Controller, ServedResource
 from opkit._runtime.observers.child_loops import ChildLoops
 from opkit._runtime.observers.decision_log import DecisionLog
 from opkit._runtime.observers.observer import Observers
+from opkit._runtime.patching.unsent import UnsentPatches
 from opkit._runtime.recorder.failure_events import FailureEvents
 from opkit._runtime.resource.caches import Caches
 from opkit._runtime.resource.finalizers import FinalizerResults, Finalizers, kopf_finalizer_of
@@ -67,7 +68,6 @@ from opkit._runtime.sources.object_usage import ObjectUsage
 from opkit._runtime.sources.protected_references import Protections
 from opkit._runtime.sources.wait_reports import WaitReports
 from opkit._runtime.writer.field_managers import field_manager, finalizer_manager
-from opkit._runtime.writer.unsent import UnsentPatches
 from opkit._workqueue.coordinator import ControllerQueue, Coordinator
 from opkit.errors import StartupError
 

@@ -19,12 +19,12 @@ from opkit._runtime.cache.progress import version_number
 from opkit._runtime.cache.store import Store, WrittenBy, first_body
 from opkit._runtime.observers.decision_log import DecisionLog, OtherWrite
 from opkit._runtime.observers.observer import Observer, Write
+from opkit._runtime.patching.unsent import UnsentPatches
 from opkit._runtime.resource.finalizers import FinalizerResults
 from opkit._runtime.resource.kopf_leftovers import KopfLeftovers
 from opkit._runtime.resource.lost_role import LostRoles
 from opkit._runtime.resource.selection import ControllerSelector, Selection
 from opkit._runtime.resource.undeclared_finalizers import UndeclaredFinalizers
-from opkit._runtime.writer.unsent import UnsentPatches
 from opkit._workqueue.coordinator import Coordinator
 
 

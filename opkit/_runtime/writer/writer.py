@@ -108,8 +108,8 @@ _CACHED = (None, "status")
 
 T = TypeVar("T")
 
-# Raises if a patch must not be applied to this state of its object.
-_Check = Callable[[Raw], None]
+# Returns the error if a patch must not be applied to this state of its object.
+_Check = Callable[[Raw], ApiError | None]
 
 # Sends a patch unmodified to an object that is already chosen.
 _Send = Callable[[Raw | Sequence[Raw]], Awaitable[Raw]]
@@ -202,8 +202,8 @@ class _PinnedPatch:
                 found = await self._writer.read_after_rejection(error, write.resource, known, may_list=is_exact)
                 if not tries_left or version_of(found) == version_of(known) or _has_version(write.body):
                     raise  # the patch itself was rejected
-                if self._check is not None:
-                    self._check(found)
+                if self._check is not None and (conflict := self._check(found)) is not None:
+                    raise conflict from None
                 known = found
         raise AssertionError("unreachable: the last attempt to send the patch returns or raises")
 
@@ -344,7 +344,7 @@ class Writer:
         `target` is the body of the intended object: if that was recreated with the same name, `ObjectGone` is raised.
         `seen` is a resource version that the caller has read; the patch is never skipped because of an older cached
         body. A patch of a subresource other than the status is never skipped, and its response is not cached.
-        With `check`, the patch is applied only to a state of the target for which that function does not raise.
+        With `check`, the patch is applied only to a state of the target for which that function returns no error.
         """
         watched = self._shared.watched(resource)
         bodies = watched.bodies(name, namespace) if watched is not None else ()
@@ -370,8 +370,8 @@ class Writer:
             return response
         if target is None:
             return await self._send(write, functools.partial(send, patch), watched, written_by, manager)
-        if check is not None:
-            check(target)
+        if check is not None and (conflict := check(target)) is not None:
+            raise conflict
         pinned = _PinnedPatch(self, write, target, send, check)
         return await self._send(write, pinned.send, watched, written_by, manager, pinned=pinned)
 

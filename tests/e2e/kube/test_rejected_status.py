@@ -5,7 +5,7 @@ import pytest
 import opkit
 from tests.e2e.kube.conftest import CRDS, GROUP, Things, definition
 from tests.support.client import eventually
-from tests.unit.runtime.writer.test_rejected_status import CASES, STATUS
+from tests.unit.runtime.patching.test_rejected_status import CASES, STATUS
 
 
 @pytest.mark.smoke

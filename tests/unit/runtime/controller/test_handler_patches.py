@@ -11,7 +11,6 @@ from opkit._core.reconcile.retry import Retry
 from opkit._core.reconcile.triggers import Trigger
 from opkit._runtime.controller.results import Results
 from opkit._runtime.scheduling.retry_policy import RetryPolicy
-from opkit._runtime.writer.writer import ObjectGone
 from opkit._workqueue.requests import Request
 from opkit.errors import ApiError, NotFound
 
@@ -29,6 +28,9 @@ class Writer:
 
     def __init__(self):
         self.refusals, self.sent = {}, []
+
+    def newest(self, resource, raw):
+        return raw
 
     async def patch(self, resource, name, namespace, patch, *, written_by, manager, target, **_):
         assert (name, namespace, written_by, manager, target) == ("shop", "ns", ("controller", "u1"), "me", SHOP)
@@ -107,7 +109,7 @@ def test_a_patch_is_sent_once(harness):
     results, writes = harness
     done = report()
     for _ in range(2):
-        asyncio.run(results.deliver(done))
+        asyncio.run(results.send_now(done))
     assert writes.sent == [("v1", PATCH)]
 
 
@@ -144,8 +146,6 @@ def test_patch_uses_a_status_subresource_added_during_the_reconcile(harness):
 def test_object_is_gone_when_its_kind_becomes_cluster_scoped(harness):
     results, writes = harness
     results._resource.move(Resource("example.com", "v1", "webapps", namespaced=False))
-    with pytest.raises(ObjectGone):
-        asyncio.run(results.deliver(report()))
     assert settle(results, done := report()) is None
     assert not writes.sent and done.outcome is Outcome.SUCCESS
 

@@ -6,9 +6,10 @@ from collections.abc import Iterator
 import pytest
 
 from opkit._core.api.resource import Resource
-from opkit._runtime.writer.baseline import Baseline
+from opkit._runtime.patching.decisions import Progress, plan
+from opkit._runtime.patching.executor import PatchExecutor
+from opkit._runtime.patching.facts import Facts
 from opkit._runtime.writer.delivery import Delivery
-from opkit._runtime.writer.patch_sender import PatchSender
 from opkit._runtime.writer.writer import ObjectGone
 from opkit.errors import ApiError, NotFound
 
@@ -25,6 +26,9 @@ class Writer:
         self.answers = {where: iter(answer) if type(answer) is list else answer for where, answer in answers.items()}
         self.sent = []
         self.pruned_status_fields = set()
+
+    def newest(self, resource, raw):
+        return raw
 
     async def patch(self, resource, name, namespace, patch, *, target, subresource=None, **_):
         assert target == OBJECT
@@ -55,13 +59,17 @@ def deliver(loop):
 def send(loop, writes, resource, patch, by="send"):
     """Send a patch in virtual time and return how many seconds it took."""
     began = loop.time()
-    if by == "send":
-        delivery = PatchSender(writes, resource, Baseline(OBJECT), written_by=None)
-    else:
-        delivery = Delivery(writes, resource, functools.partial(writes.patch, resource, "a", "default", target=OBJECT))
+    progress = plan(Progress(Facts(OBJECT), resources=(resource,)), patch) if by == "send" else None
+    delivery = Delivery(writes, resource, functools.partial(writes.patch, resource, "a", "default", target=OBJECT))
 
     async def sending():
-        await getattr(delivery, by)(patch)
+        errors = []
+        if progress is None:
+            await getattr(delivery, by)(patch)
+        else:
+            await PatchExecutor(writes, progress, written_by=None, manager="me").run(errors.append)
+        for error in errors:
+            raise error
         return loop.time() - began
 
     task = loop.create_task(sending())

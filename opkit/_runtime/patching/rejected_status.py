@@ -1,23 +1,19 @@
 """
-Store the valid fields of a status patch that was rejected as a whole (rule 7.3).
+Find the valid fields of a status patch that was rejected as a whole (rule 7.3).
 
 One of them may be the only record of something that the handler has done, such as the ID of a snapshot.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
 from typing import Any
 
 from opkit._client.transport.retries import is_denied_by_admission, is_transient
 from opkit._core.api.body import Raw, serialize
-from opkit._core.api.patch_fields import Fields, Path, fields_of, patch_of
+from opkit._core.api.patch_fields import Path, fields_of, patch_of
 from opkit._core.api.patches import would_change
 from opkit._runtime.writer.parse_errors import causes_of, is_parse_error
 from opkit.errors import ApiError, Invalid
-
-# Enough to find one invalid field among a thousand if the error does not name it.
-_MAX_REQUESTS = 20
 
 
 def is_about_values(error: ApiError) -> bool:
@@ -26,43 +22,31 @@ def is_about_values(error: ApiError) -> bool:
     return is_denied or is_parse_error(error) or (error.status == 422 and bool(causes_of(error)))
 
 
-async def store_valid_fields(
-    patch: Raw, known: Raw, error: ApiError | None, send: Callable[[Raw], Awaitable[object]]
-) -> None:
+def first_attempts(patch: Raw, known: Raw, error: ApiError | None) -> list[Raw]:
     """
-    Send the fields of a rejected status that would change the object `known`, without those that the server rejects.
+    Return what to send first of a rejected status: the fields that are JSON, and would change the object `known`.
 
     `error` is the rejection of exactly these fields, if there was one.
-    Raises `ApiError` if a request fails for another reason than its values.
     """
     sendable = {path: value for path, value in fields_of(patch) if _is_json(patch_of({path: value}))}
     changed = {path: value for path, value in sendable.items() if would_change(known, patch_of({path: value}))}
     if not changed:
-        return
+        return []
     # A patch that is not JSON was never sent, so its error says nothing about the other fields.
-    waiting = [changed] if error is None or not _is_json(patch) else _next_attempts(changed, error)
-    for _ in range(_MAX_REQUESTS):
-        if not waiting:
-            return
-        fields = waiting.pop(0)
-        try:
-            await send(patch_of(fields))
-        except ApiError as rejection:
-            if not is_about_values(rejection):
-                raise
-            waiting += _next_attempts(fields, rejection)
+    return [patch_of(changed)] if error is None or not _is_json(patch) else next_attempts(patch_of(changed), error)
 
 
-def _next_attempts(fields: Fields, error: ApiError) -> list[Fields]:
+def next_attempts(patch: Raw, error: ApiError) -> list[Raw]:
     """Return what to send after a rejection: the fields that the error does not name, or each half if it names none."""
+    fields = dict(fields_of(patch))
     # A map's key may contain dots, so a cause belongs to the longest path that matches.
     matches = ([path for path in fields if _is_within(cause, path)] for cause in _causes(error))
     named = {max(paths, key=lambda path: len(".".join(path))) for paths in matches if paths}
     others = [(path, value) for path, value in fields.items() if path not in named]
     if named:
-        return [dict(others)] if others else []
+        return [patch_of(dict(others))] if others else []
     middle = len(others) // 2
-    return [dict(others[:middle]), dict(others[middle:])] if middle else []
+    return [patch_of(dict(half)) for half in (others[:middle], others[middle:])] if middle else []
 
 
 def _is_json(value: Any) -> bool:

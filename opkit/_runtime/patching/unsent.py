@@ -20,8 +20,9 @@ from opkit._core.api.patches import merged, same, would_change
 from opkit._core.api.resource import Resource
 from opkit._core.reconcile.report import Subject
 from opkit._runtime.cache.store import WrittenBy
-from opkit._runtime.writer.baseline import Baseline, StalePatch, replaces_list, without_stale
-from opkit._runtime.writer.patch_sender import UNSENDABLE, PatchSender
+from opkit._runtime.patching.decisions import Progress, plan
+from opkit._runtime.patching.executor import PatchExecutor
+from opkit._runtime.patching.facts import UNSENDABLE, Facts, StalePatch, replaces_list, without_stale
 from opkit._runtime.writer.writer import Writer, version_of
 from opkit.errors import ApiError
 
@@ -39,27 +40,24 @@ class UnsentPatch:
     """Hold what one handler call wants to store in its object."""
 
     subject: Subject
-    baseline: Baseline
+    progress: Progress
     patch: dict[str, Any]
     conditions: Conditions | None
     written_by: WrittenBy
     manager: str
     is_incomplete: bool = False
     """Whether it lacks one of the handler's edits."""
-    has_failed: bool = False
-    """Whether sending it has failed for a transient reason."""
 
     def remainder(self, current: Raw) -> tuple[Raw, list[Path]]:
         """Return the part of the patch that is missing and overwrites nothing newer, and the paths that would."""
-        baseline = self.baseline
-        patch = baseline.prepare(self.patch)
-        if baseline.version not in (None, version_of(current)):
+        facts, patch = self.progress.facts.prepare(self.patch)
+        if facts.version not in (None, version_of(current)):
             return {}, [_VERSION]
-        known = baseline.known() if baseline.version is None else current
+        known = facts.known() if facts.version is None else current
         missing, newer = _split(patch, known, current)
-        if baseline.version is None:
+        if facts.version is None:
             missing, newer = self._with_lists_compared(patch, missing, newer, current)
-        unedited = baseline.unedited() if newer else ()
+        unedited = facts.unedited() if newer else ()
         newer = [path for path in newer if path not in unedited]
         # A label or an annotation stands alone, but the fields of a spec belong together.
         missing = without_stale(missing, [path for path in newer if path[:2] not in _INDEPENDENT])
@@ -75,14 +73,14 @@ class UnsentPatch:
             if (path in fields or path in newer) and replaces_list(path, patch, current):
                 newer = [other for other in newer if other != path]
                 fields[path] = value
-                if self.baseline.undoes_change(path, value, current):
+                if self.progress.facts.undoes_change(path, value, current):
                     newer.append(path)
                     del fields[path]
         return patch_of(fields), newer
 
     def is_conflict(self, newer: list[Path], current: Raw) -> bool:
         """Return whether the fields that `remainder` has left out require another call of the handler."""
-        patch = self.baseline.prepare(self.patch)
+        _, patch = self.progress.facts.prepare(self.patch)
         return any(path == _VERSION or replaces_list(path, patch, current) for path in newer)
 
     def _conditions(self, known: list[Raw], current: list[Raw]) -> list[Raw] | None:
@@ -140,18 +138,16 @@ class UnsentPatches:
         """Keep a patch. Unless `release` is called for it, as in a cancelled run, it is delivered later."""
         self._patches.setdefault(identity(patch.subject.body), []).append(patch)
 
-    def note_failure(self, subject: Subject, error: ApiError) -> None:
-        """Record that a request with the patch of a handler call has failed."""
-        if is_transient(error) and (patch := self.of(subject)) is not None:
-            patch.has_failed |= self.follows_another(patch) or not isinstance(error, StalePatch)
-
     def follows_another(self, patch: UnsentPatch) -> bool:
         """Return whether a finalizer made a patch from a body with an earlier unsent patch, so that it looks stale."""
         return self._patches.get(identity(patch.subject.body), [patch])[0] is not patch
 
     def release(self, subject: Subject | None) -> None:
         """Forget the patch of a handler call after its run has sent it, unless that failed for a transient reason."""
-        if subject is not None and (patch := self.of(subject)) is not None and not patch.has_failed:
+        if subject is None or (patch := self.of(subject)) is None:
+            return
+        transient = _transient(patch.progress)
+        if not transient or (all(isinstance(e, StalePatch) for e in transient) and not self.follows_another(patch)):
             self._remove(patch)
 
     def forget(self, uid: str) -> None:
@@ -196,29 +192,30 @@ class UnsentPatches:
         missing, newer = patch.remainder(current)
         if patch.is_conflict(newer, current):
             self._on_conflict(identity(current))
-        is_partial = bool(patch.is_incomplete or newer or patch.baseline.conflict)
+        is_partial = bool(patch.is_incomplete or newer or patch.progress.conflict)
         # The resource version covers a change between the read and the requests.
-        baseline = Baseline(current, version=version_of(current), is_partial=is_partial)
-        errors: list[ApiError] = []
-        sender = PatchSender(
-            self._writer, resource, baseline, written_by=patch.written_by, manager=patch.manager, on_error=errors.append
+        progress = Progress(Facts(current, version=version_of(current)), is_partial, (resource,))
+        executor = PatchExecutor(
+            self._writer, plan(progress, missing), written_by=patch.written_by, manager=patch.manager
         )
         try:
-            await sender.send(missing)
-        except (ApiError, TypeError) as error:
-            if (transient := next(filter(is_transient, errors), None)) is not None:
-                raise transient from None
-            result = "is stored only in part" if baseline.own_writes else "is dropped"
+            await executor.run()
+        finally:
+            progress, (facts, _) = executor.progress, patch.progress.facts.prepare(patch.patch)
+            for part, response in progress.facts.own_writes:
+                facts = facts.after_write(without(part, [("status", "conditions")]), response)
+            patch.progress = patch.progress._replace(facts=facts)
+        if transient := _transient(progress):
+            raise transient[0]
+        for error in progress.errors[:1]:
+            result = "is stored only in part" if progress.facts.own_writes else "is dropped"
             cause = "the API server rejects it" if isinstance(error, ApiError) else "it can't be sent"
             _warn(patch, f"{result}, because {cause}: %s", error)
-        finally:
-            for part, response in baseline.own_writes:
-                patch.baseline.note_stored(without(part, [("status", "conditions")]), response)
         if _VERSION in newer:
             _warn(patch, "is dropped, because %s.", StalePatch.of_version().message)
         elif newer:
             _warn(patch, "is not sent for %s, which changed in the meantime.", ", ".join(map(dotted, newer)))
-        return baseline.newest()
+        return progress.facts.newest()
 
     def applied_to(self, current: Raw) -> Raw:
         """Return an object as it will be once its patches are delivered."""
@@ -226,6 +223,10 @@ class UnsentPatches:
             with contextlib.suppress(*UNSENDABLE):
                 current = merged(current, patch.remainder(current)[0])
         return current
+
+
+def _transient(progress: Progress) -> list[ApiError]:
+    return [error for error in progress.errors if isinstance(error, ApiError) and is_transient(error)]
 
 
 def _warn(patch: UnsentPatch, message: str, detail: object) -> None:

@@ -8,7 +8,7 @@ import pytest
 
 import opkit
 from tests.support.defaults import DEFAULTS
-from tests.unit.runtime.writer.test_stale_patches import Status
+from tests.unit.runtime.patching.test_stale_patches import Status
 
 pytestmark = pytest.mark.rule("7.34", "7.40")
 

@@ -1,5 +1,5 @@
 """
-Decide whether a handler's patch would undo a change that its run did not see (rule 7.34).
+Hold what a handler call knew of its object, and tell whether its patch would undo a change since then (rule 7.34).
 
 A merge patch replaces a list as a whole, and a model brings fields that the handler has not edited. Both can undo
 another client's change of those fields.
@@ -7,21 +7,23 @@ another client's change of those fields.
 
 from __future__ import annotations
 
-import dataclasses
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from opkit._core.api.body import Raw, metadata, without_nulls
-from opkit._core.api.patch_fields import Path, dotted, fields_of, patch_of, value_at, without
+from opkit._core.api.patch_fields import Fields, Path, dotted, fields_of, patch_of, value_at, without
 from opkit._core.api.patches import same
 from opkit._core.api.watch import MetadataBody
 from opkit._crd.objects import as_json
 from opkit._runtime.cache.progress import version_number
-from opkit._runtime.writer.list_edits import ListEdits, as_items
+from opkit._runtime.patching.list_edits import ListEdits, as_items
+from opkit._runtime.patching.repeated_conflicts import OTHER_CLIENT_REMEDY, OWN_CLIENT_REMEDY, History, Resolution
 from opkit._runtime.writer.own_writes import OwnWrite, as_known, sets_field
-from opkit._runtime.writer.repeated_conflicts import OTHER_CLIENT_REMEDY, OWN_CLIENT_REMEDY, CallConflicts
 from opkit._runtime.writer.writer import newest_of
 from opkit.errors import Conflict
+
+UNSENDABLE = (TypeError, ValueError, RecursionError)
+"""The errors caused by a user's patch that is not JSON or has the wrong structure."""
 
 # Labels and annotations hold only strings, and the cache omits `managedFields`.
 _NEVER_COMPARED = (("metadata", "labels"), ("metadata", "annotations"), ("metadata", "managedFields"))
@@ -32,6 +34,8 @@ class StalePatch(Conflict):
 
     paths: Collection[Path] = ()
     """The changed fields. There are none if the resource version in the patch is outdated."""
+    current: Raw
+    """The state of the object in which they were found."""
 
     @classmethod
     def of_fields(cls, paths: Collection[Path], advice: str = "") -> StalePatch:
@@ -52,50 +56,44 @@ class StalePatch(Conflict):
         return cls("the object has been modified since the resource version in the patch")
 
 
-class _Replacement(NamedTuple):
-    """Hold a resolved conflict, and the list to store for it."""
-
-    edits: ListEdits
-    items: list[Any]
-
-
-@dataclasses.dataclass(eq=False, slots=True)
-class Baseline:
-    """Hold what one handler call knew of its object, and how far the delivery of its patch has come."""
+class Facts(NamedTuple):
+    """Hold what one handler call has received, read and written, and its conflicts."""
 
     received: Raw
     own_writes: Sequence[OwnWrite] = ()
+    """The handler's writes to the object, and then the stored parts of its patch."""
     unedited: Callable[[], Collection[Path]] = tuple
     """A function that returns the fields that are in the patch only as a model's defaults or unedited values."""
-    live: Raw | None = None
-    """The stored object, if `received` has the resource version of a later state."""
-    version: str | None = None
-    """The resource version that the patch requires. It advances with each part that is stored."""
-    is_partial: bool = False
-    """Whether some of the patch was not stored."""
-    conflict: StalePatch | None = None
-    """The conflict that requires another call of the handler."""
     reads: Sequence[Raw] = ()
     """The states of the object in the responses that the handler got, oldest first, if it has read the object."""
     unseen_parts: Collection[str] = ()
     """The top-level fields of `received` that the handler has not been given, and so can't have built a list from."""
-    conflicts: CallConflicts | None = None
-    """What resolves a conflict that repeats in every call."""
-    checked: Raw | None = None
-    """The last state of the object for which `check` has failed."""
-    _replacements: dict[Path, _Replacement] = dataclasses.field(default_factory=dict)
-    _replaced: Collection[Path] = ()
-    """The lists whose replacement is stored. Sending the handler's own list afterward would undo that."""
+    live: Raw | None = None
+    """A later state than `received`, which the cache may lack."""
+    version: str | None = None
+    """The resource version that the patch requires. It advances with each part that is stored."""
+    history: History | None = None
+    resolutions: Mapping[Path, Resolution] = {}
 
-    def prepare(self, patch: Raw) -> Raw:
-        """Return a handler's patch as JSON without the replaced lists, and move its resource version to `version`."""
+    def with_reads(self, responses: Sequence[Raw], unseen_parts: Collection[str]) -> Facts:
+        """Return the facts with the states of the object that the handler has read."""
+        comparable = [raw for raw in responses if raw.get("apiVersion") == self.received.get("apiVersion")]
+        reads = sorted(comparable, key=lambda raw: version_number(raw) or 0)
+        return self._replace(reads=reads, unseen_parts=unseen_parts)
+
+    def prepare(self, patch: Raw) -> tuple[Facts, Raw]:
+        """Return the facts with the resource version of a handler's patch, and the rest of the patch as JSON."""
         parts: Raw = as_json(patch, nulls=True)
-        if self._replaced:
-            parts = without(parts, self._replaced)
-        if isinstance(parts.get("metadata"), dict) and (version := parts["metadata"].pop("resourceVersion", None)):
-            self.version = self.version or version
+        # Once a combined list is stored, the handler's own would undo it.
+        for path, resolution in self.resolutions.items():
+            items = resolution.items
+            if items is not None and any(value_at(sent, path) is items for sent, _ in self.own_writes):
+                parts = without(parts, [path])
+        meta = parts.get("metadata")
+        version = meta.pop("resourceVersion", None) if isinstance(meta, dict) else None
+        facts = self._replace(version=version) if version and self.version is None else self
         # Merely reading `patch.status` leaves an empty map. None removes the field, and is sent.
-        return {key: value for key, value in parts.items() if value != {}}
+        return facts, {key: value for key, value in parts.items() if value != {}}
 
     def known(self) -> Raw:
         """Return the object as the run knows it."""
@@ -109,31 +107,21 @@ class Baseline:
                 newest = newest_of(newest, response)
         return newest
 
-    def note_stored(self, patch: Any, response: Raw) -> None:
-        """Record a stored part of the patch, so that it does not count as another client's change."""
-        self.own_writes = [*self.own_writes, (patch, response)]
-        for path, replacement in self._replacements.items():
-            if same(value_at(patch, path), replacement.items):
-                self._replaced = {*self._replaced, path}
-        if self.version is not None:
-            self.version = metadata(response).get("resourceVersion")
-
-    def note_reads(self, responses: Iterable[Raw], unseen_parts: Collection[str]) -> None:
-        """Record the states of the object that the handler has read, and the parts that it has not been given."""
-        comparable = [raw for raw in responses if raw.get("apiVersion") == self.received.get("apiVersion")]
-        self.reads = sorted(comparable, key=lambda raw: version_number(raw) or 0)
-        self.unseen_parts = unseen_parts
+    def after_write(self, patch: Raw, response: Raw) -> Facts:
+        """Return the facts with a stored part of the patch, so that it does not count as another client's change."""
+        version = None if self.version is None else metadata(response).get("resourceVersion")
+        return self._replace(own_writes=[*self.own_writes, (patch, response)], version=version)
 
     def needs_check(self, patch: Raw) -> bool:
-        """Return whether `check` can fail for a patch."""
+        """Return whether a patch can be `stale`."""
         if any(_may_replace_list(path, value) for path, value in fields_of(patch)):
             return True
         return any(path[0] in patch for path in self.unedited())
 
-    def check(self, patch: Raw, current: Raw) -> None:
-        """Raise `StalePatch` if a patch would undo another client's change in the object `current`."""
+    def stale(self, patch: Raw, current: Raw) -> StalePatch | None:
+        """Return the conflict of a patch that would undo another client's change in the object `current`."""
         if self.version is not None or (current is self.received and not self.own_writes):
-            return
+            return None
         if isinstance(self.received, MetadataBody):  # the rest of the patch was not based on this body
             patch = {key: value for key, value in patch.items() if key == "metadata"}
         changed = changed_fields(patch, self.known(), current)
@@ -143,17 +131,19 @@ class Baseline:
             for path, value in fields_of(patch)
             if (path in changed and path in unedited) or self.undoes_change(path, value, current)
         ]
-        if stale:
-            self.checked = current
-            raise StalePatch.of_fields(stale)
+        if not stale:
+            return None
+        error = StalePatch.of_fields(stale)
+        error.current = current
+        return error
 
     def undoes_change(self, path: Path, value: Any, current: Raw) -> bool:
         """Return whether a field of a patch replaces a list, and undoes another client's change in `current`."""
         stored = value_at(current, path)
         if not replaces_list(path, patch_of({path: value}), current) or _are_equal(stored, value):
             return False
-        if (replaced := self._replacements.get(path)) is not None and value is replaced.items:
-            return not _are_equal(stored, replaced.edits.current)  # it is right for one state only
+        if value is not None and (resolution := self.resolutions.get(path)) and value is resolution.items:
+            return not _are_equal(stored, resolution.edits.current)  # it is right for one state only
         return any(_undoes(source, stored, value) for source in self._sources(path, value))
 
     def _sources(self, path: Path, value: Any) -> list[Any]:
@@ -170,30 +160,22 @@ class Baseline:
                 first = index
         return sources[first:]
 
-    def replacement(self, path: Path, value: Any, current: Raw) -> list[Any] | None:
-        """Return what to store for a list that `check` has rejected, or `None` if the handler must be called again."""
-        if (earlier := self._replacements.get(path)) is not None:
-            value = earlier.edits.wanted  # not the replacement for an older state
-        source = earlier.edits.known if earlier is not None else self._sources(path, value)[0]
-        if self.conflicts is None or (edits := ListEdits.of(source, value_at(current, path), value)) is None:
-            return None
-        received = as_items(value_at(self.received, path)) or []
-        if (items := self.conflicts.resolve(path, edits, received)) is None:
-            return None
-        self._replacements[path] = _Replacement(edits, list(items))
-        return self._replacements[path].items
+    def resolve(self, lists: Fields, current: Raw) -> dict[Path, Resolution]:
+        """Return how the conflicts of the handler's stale lists with the object `current` end."""
+        resolutions = {}
+        for path, value in lists.items():
+            earlier = self.resolutions.get(path)  # `value` may be the combined list for an older state
+            source, wanted = (
+                (earlier.edits.known, earlier.edits.wanted) if earlier else (self._sources(path, value)[0], value)
+            )
+            if self.history is not None and (edits := ListEdits.of(source, value_at(current, path), wanted)):
+                resolutions[path] = self.history.resolve(path, edits, as_items(value_at(self.received, path)) or [])
+        return resolutions
 
-    def list_to_store(self, path: Path, wanted: list[Any], stored: list[Any]) -> list[Any]:
-        """Return the handler's list or its replacement, for a list that is sent apart. Raises `StalePatch`."""
-        current = patch_of({path: stored})
-        try:
-            self.check(patch_of({path: wanted}), current)
-        except StalePatch:
-            items = None if path in self.unedited() else self.replacement(path, wanted, current)
-            if items is None:
-                raise
-            return items
-        return wanted
+    def list_to_store(self, path: Path, wanted: list[Any]) -> list[Any]:
+        """Return the combined list that has resolved a conflict of the handler's list, or else that list."""
+        resolution = self.resolutions.get(path)
+        return wanted if resolution is None or resolution.items is None else resolution.items
 
 
 def changed_fields(patch: Raw, known: Raw, current: Raw) -> list[Path]:

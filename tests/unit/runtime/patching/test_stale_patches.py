@@ -9,7 +9,7 @@ import pytest
 from kubernetes.client import V1Deployment, V1EnvVar
 
 import opkit
-from tests.unit.runtime.writer.test_rejected_status import ANY, DBS, definition
+from tests.unit.runtime.patching.test_rejected_status import ANY, DBS, definition
 
 pytestmark = pytest.mark.rule("7.34")
 

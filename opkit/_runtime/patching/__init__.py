@@ -1,0 +1,1 @@
+"""Store a handler's `patch`. `decisions.py` says what is stored when."""

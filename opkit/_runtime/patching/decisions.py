@@ -1,0 +1,246 @@
+"""
+Decide what is stored of a handler's patch, and when, without I/O (rules 7.2, 7.3, 7.34, 7.35 and 7.40).
+
+A patch is sent in parts: first everything but the status, and then the status with the conditions.
+
+| the outcome for a part | what follows |
+|---|---|
+| Another client has changed a field that is only a model's default | The part without that field. |
+| A list would undo a change, as in the calls before | The part with both edits of that list, if they can be combined. |
+| A list would undo a change | Failure. Only the part's status, without that list. |
+| The handler's resource version is outdated | Failure. Nothing more of the handler's. |
+| The object has changed since its conditions were read | A read, and the part again. |
+| The run's API version is no longer served | The part again, to the served version. |
+| A value is rejected, or is not JSON | Failure. The part without its status, valid status fields, and the conditions. |
+| Any other error | Failure. The next part. After a transient one, `unsent.py` keeps the patch. |
+
+After a failure, whatever would announce success is left out. opkit's own conditions then go last, so that they
+report it: with the handler's conditions if possible, or else alone.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import enum
+from typing import NamedTuple
+
+from opkit._core.api.body import Raw
+from opkit._core.api.conditions import Conditions, stored
+from opkit._core.api.patch_fields import fields_of, patch_of, without
+from opkit._core.api.resource import Resource
+from opkit._crd.objects import as_json
+from opkit._runtime.patching.conditions_edit import CONDITIONS, ConditionsEdit, Managed
+from opkit._runtime.patching.facts import UNSENDABLE, Facts, StalePatch, without_stale
+from opkit._runtime.patching.partial_status import without_success
+from opkit._runtime.patching.rejected_status import first_attempts, is_about_values, next_attempts
+from opkit._runtime.writer.writer import newest_of, version_of
+from opkit.errors import ApiError, NotFound
+
+# Attempts of a part while other clients write concurrently.
+_TRIES = 4
+
+# Requests for the valid fields of a status: enough to find one invalid field among a thousand.
+_MAX_SEARCHES = 20
+
+
+class Send(NamedTuple):
+    """Ask for a request with these fields."""
+
+    fields: Raw
+    based_on: Raw | None = None
+    """The only state of the object for which the conditions among the fields are right."""
+
+
+class Read(NamedTuple):
+    """Ask for the object's current state. If that read fails, the `rejection` that has caused it is the error."""
+
+    rejection: ApiError | None = None
+
+
+Step = Send | Read | Exception | None
+"""A request, the error that makes one pointless, or nothing to send."""
+
+
+class Role(enum.Enum):
+    """Name why a part is sent."""
+
+    FIRST = enum.auto()
+    WITHOUT_STATUS = enum.auto()
+    """Without a subresource, a handler can rely on the status being stored only if the rest is valid."""
+    VALID_FIELDS = enum.auto()
+    CONDITIONS = enum.auto()
+    ERROR = enum.auto()
+    """It has only opkit's conditions, for which the handler's resource version does not count."""
+
+
+class Part(NamedTuple):
+    """Hold what is stored by one successful request."""
+
+    role: Role
+    planned: Raw
+    fields: Raw
+    conditions: ConditionsEdit | None = None
+    step: Step = None
+    """The next step, if it is already decided."""
+    rejection: ApiError | None = None
+    """The error that the server has returned for exactly these fields."""
+    read: Raw | None = None
+    conflicts: int = 0
+    stale: int = 0
+    had_conditions: bool = False
+
+
+class Progress(NamedTuple):
+    """Hold how far the delivery of a patch has come."""
+
+    facts: Facts
+    is_partial: bool = False
+    """Whether some of the handler's edits are not stored."""
+    resources: tuple[Resource, ...] = ()
+    """The API versions to try, of which the first is in use."""
+    parts: tuple[Part, ...] = ()
+    errors: tuple[Exception, ...] = ()
+    searches: int = 0
+
+    @property
+    def conflict(self) -> StalePatch | None:
+        """Return the conflict that requires another call of the handler."""
+        return next((error for error in reversed(self.errors) if isinstance(error, StalePatch)), None)
+
+
+def plan(progress: Progress, patch: Raw, changes: Conditions | None = None, managed: Managed | None = None) -> Progress:
+    """Return the progress with the parts of a handler's patch, its changes of the conditions, and opkit's own."""
+    progress = progress._replace(parts=())
+    if managed is None:
+        return _with_parts(progress, patch, None if changes is None else ConditionsEdit(changes))
+    rest, status, listed = dict(patch), patch.get("status"), None
+    if isinstance(status, dict) and "conditions" in status:
+        with contextlib.suppress(*UNSENDABLE):
+            listed = stored({"status": {"conditions": as_json(status["conditions"])}})
+    # Anything but a list of conditions is for the server to judge.
+    is_apart = isinstance(status, dict) and (listed is not None or "conditions" not in status)
+    fields = {key: value for key, value in rest.pop("status").items() if key != "conditions"} if is_apart else {}
+    return _with_parts(_with_parts(progress, rest, None), {"status": fields}, ConditionsEdit(changes, listed, managed))
+
+
+def _with_parts(progress: Progress, patch: Raw, conditions: ConditionsEdit | None) -> Progress:
+    try:
+        facts, rest = progress.facts.prepare(patch)
+    except UNSENDABLE as error:
+        return progress._replace(parts=(*progress.parts, Part(Role.FIRST, {}, {}, conditions, step=error)))
+    is_apart = "status" in rest and (conditions is not None or "status" in progress.resources[0].subresources)
+    status = {"status": rest.pop("status")} if is_apart else {}
+    parts = (Part(Role.FIRST, rest, rest), Part(Role.FIRST, status, status, conditions))
+    return progress._replace(facts=facts, parts=(*progress.parts, *(p for p in parts if p.fields or p.conditions)))
+
+
+def next_step(progress: Progress, newest: Raw) -> Step:
+    """Return the next step for the first part. `newest` is the last known state of the object."""
+    facts, part = progress.facts, progress.parts[0]
+    if part.step is not None:
+        return part.step
+    fields = without_success(part.fields, facts.known()) if progress.is_partial else part.fields
+    if part.role is Role.WITHOUT_STATUS:
+        fields = {key: value for key, value in fields.items() if key != "status"}
+    version = None if part.role is Role.ERROR else facts.version
+    if (conditions := part.conditions) is not None:
+        # A merge patch replaces the whole list, including other controllers' conditions.
+        if part.read is None and (conditions.needs_read or version not in (None, version_of(newest))):
+            return Read()
+        current = part.read or newest
+        if (stale := conditions.stale_list(facts, current)) is not None:
+            return stale
+        if changes := conditions.status_fields(facts, current, is_partial=progress.is_partial):
+            whole = {"status": {**(fields.get("status") or {}), **changes}}
+            if version is None:
+                return facts.stale(fields, current) or Send(whole, current)
+            fields = whole
+    if not fields:
+        return None
+    return (progress.conflict if version is not None else None) or Send(fields)
+
+
+def after_success(progress: Progress, step: Step, response: Raw | None, newest: Raw) -> Progress:
+    """Return the progress after a step has succeeded."""
+    part, later = progress.parts[0], progress.parts[1:]
+    if isinstance(step, Read):
+        return progress._replace(parts=(part._replace(step=None, read=response), *later))
+    if part.role is not Role.WITHOUT_STATUS:
+        return progress._replace(parts=later)
+    status = without_success({"status": part.planned["status"]}, progress.facts.known())
+    rejection = part.rejection if status == part.planned else None  # it may be about something that is left out now
+    return _with_searches(progress._replace(parts=later, searches=0), first_attempts(status, newest, rejection))
+
+
+def after_error(progress: Progress, step: Step, error: Exception) -> Progress:
+    """Return the progress after a step has failed."""
+    part, later = progress.parts[0], progress.parts[1:]
+    if isinstance(error, StalePatch) and error.paths:
+        return _after_stale_fields(progress, error)
+    is_pinned = isinstance(step, Send) and step.based_on is not None
+    if is_pinned and isinstance(error, ApiError) and error.status == 409 and part.conflicts + 1 < _TRIES:
+        return progress._replace(parts=(part._replace(step=Read(error), conflicts=part.conflicts + 1), *later))
+    if isinstance(error, NotFound) and not error.is_about_an_object and progress.resources[1:]:
+        return progress._replace(resources=progress.resources[1:], parts=(part._replace(step=None), *later))
+    rejection = error if isinstance(error, ApiError) and is_about_values(error) else None
+    if part.role is Role.VALID_FIELDS and rejection is not None:
+        return _with_searches(progress._replace(parts=later), next_attempts(part.planned, rejection))
+    if part.role is Role.VALID_FIELDS:
+        return _failed(progress, error, *(other for other in later if other.role is not Role.VALID_FIELDS))
+    if part.role is Role.FIRST and "status" in part.planned and (rejection or isinstance(error, TypeError)):
+        rejection = None if part.conditions or part.had_conditions else rejection
+        later = (Part(Role.WITHOUT_STATUS, part.planned, part.planned, rejection=rejection), *later)
+        if part.conditions is not None and part.conditions.managed is None:
+            later += (Part(Role.CONDITIONS, {}, {}, part.conditions),)
+    return _failed(progress, error, *later, *_managed_conditions(progress, error))
+
+
+def _after_stale_fields(progress: Progress, error: StalePatch) -> Progress:
+    facts, part, later = progress.facts, progress.parts[0], progress.parts[1:]
+    wanted = dict(fields_of(part.fields))
+    if part.conditions is not None and part.conditions.listed is not None:
+        wanted[CONDITIONS] = part.conditions.listed
+    unedited = facts.unedited()
+    lists = [path for path in error.paths if path not in unedited]
+    resolutions = facts.resolve({path: wanted[path] for path in lists}, error.current) if part.stale < _TRIES else {}
+    facts = facts._replace(resolutions={**facts.resolutions, **resolutions})
+    combined = {path: resolution.items for path, resolution in resolutions.items() if resolution.items is not None}
+    if combined:
+        facts = facts._replace(live=newest_of(facts.newest(), error.current))  # the cache may be older
+    if part.conditions is not None and list(combined) == [CONDITIONS] and part.conditions.listed is not None:
+        return progress._replace(facts=facts)
+    fields = patch_of(dict(fields_of(without(part.fields, error.paths))) | combined)
+    part = part._replace(fields=fields, read=None, conflicts=0, stale=part.stale + 1)
+    if not (unresolved := [path for path in lists if path not in combined]):
+        return progress._replace(facts=facts, parts=(part, *later))
+    managed = _managed_conditions(progress, error)
+    conditions = None if part.conditions is None or part.conditions.managed else part.conditions
+    part = part._replace(fields=without_stale(fields, unresolved), conditions=conditions, had_conditions=bool(managed))
+    return _failed(progress._replace(facts=facts), StalePatch.of_fields(unresolved), part, *later, *managed)
+
+
+def _managed_conditions(progress: Progress, error: Exception) -> list[Part]:
+    """Return the part that stores opkit's conditions after the first part has failed with them, if one could."""
+    part = progress.parts[0]
+    edit = part.conditions
+    if edit is None or edit.managed is None or part.role is Role.ERROR:
+        return []
+    if isinstance(error, NotFound) and error.is_about_an_object:
+        return []
+    if part.planned and isinstance(error, ApiError) and (isinstance(error, StalePatch) or is_about_values(error)):
+        return [Part(Role.CONDITIONS, {}, {}, edit)]
+    has_handlers_edit = part.role is Role.CONDITIONS or part.planned or edit != ConditionsEdit(managed=edit.managed)
+    if has_handlers_edit or part.step is error or progress.facts.version is not None or not edit.managed.has_failed:
+        return [Part(Role.ERROR, {}, {}, ConditionsEdit(managed=edit.managed))]
+    return []
+
+
+def _with_searches(progress: Progress, patches: list[Raw]) -> Progress:
+    """Add attempts to store some fields of a rejected status, after the earlier such attempts."""
+    new = [Part(Role.VALID_FIELDS, patch, patch) for patch in patches[: _MAX_SEARCHES - progress.searches]]
+    parts = sorted((*progress.parts, *new), key=lambda part: part.role is not Role.VALID_FIELDS)
+    return progress._replace(parts=tuple(parts), searches=progress.searches + len(new))
+
+
+def _failed(progress: Progress, error: Exception, *parts: Part) -> Progress:
+    return progress._replace(is_partial=True, parts=parts, errors=(*progress.errors, error))

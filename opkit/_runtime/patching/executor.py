@@ -1,0 +1,144 @@
+"""Send the requests that `decisions.py` asks for, to the object that a handler was called for."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from opkit._core.api.body import Raw, metadata, without_nulls
+from opkit._core.api.protocol import PatchType, is_optional_request
+from opkit._kubemodel.field_sets import path_of
+from opkit._runtime.cache.progress import version_number
+from opkit._runtime.cache.store import WrittenBy
+from opkit._runtime.patching.decisions import Part, Progress, Read, Send, Step, after_error, after_success, next_step
+from opkit._runtime.patching.facts import UNSENDABLE, StalePatch
+from opkit._runtime.writer.delivery import Delivery
+from opkit._runtime.writer.field_managers import managers_of
+from opkit._runtime.writer.writer import Writer, newest_of, version_of
+from opkit.errors import ApiError, Conflict, Invalid
+
+
+class PatchExecutor:
+    """Deliver the parts of one patch, and never to a recreated object."""
+
+    def __init__(self, writer: Writer, progress: Progress, *, written_by: WrittenBy | None, manager: str) -> None:
+        self.progress = progress
+        self.dropped: list[str] = []
+        """The fields that the server has dropped because the schema lacks them."""
+        self._writer = writer
+        self._written_by = written_by
+        self._manager = manager
+
+    async def run(self, on_failure: Callable[[Exception], None] = lambda error: None) -> None:
+        """Send all parts. `on_failure` gets the first new error before opkit's conditions are built, and at the end."""
+        reported = len(self.progress.errors)
+        while self.progress.parts:
+            before, step = self.progress, None
+            try:
+                step = next_step(before, self._newest())
+                response = await self._perform(step)
+            except (ApiError, *UNSENDABLE) as error:
+                self.progress = after_error(self.progress, step, error)
+            else:
+                self.progress = after_success(self.progress, step, response, self._newest())
+            if len(self.progress.errors) > len(before.errors):
+                await self._note_failure(before.parts[0], self.progress.errors[-1])
+            parts, errors = self.progress.parts, self.progress.errors
+            if errors[reported:] and (not parts or (parts[0].conditions and parts[0].conditions.managed)):
+                on_failure(errors[reported])
+                reported = len(errors)
+
+    async def _perform(self, step: Step) -> Raw | None:
+        resource = self.progress.resources[0]
+        match step:
+            case Exception():
+                raise step
+            case Read(rejection=None):
+                return await self._writer.get_or_list(resource, self._newest())
+            case Read(rejection=ApiError() as rejection):
+                return await self._writer.read_after_rejection(rejection, resource, self._newest())
+            case Send(fields, based_on):
+                # The version identifies the object, and a conflict must not resend the same conditions.
+                patch = fields if based_on is None else _with_version(fields, version_of(based_on))
+                delivery = Delivery(self._writer, resource, self._request if based_on is None else self._patch)
+                send = delivery.patch_status if fields.keys() == {"status"} else delivery.patch_object
+                self.dropped += _missing(await send(patch), fields)
+        return None
+
+    async def _request(
+        self, patch: Raw | Sequence[Raw], *, type: PatchType = "merge", subresource: str | None = None
+    ) -> Raw:
+        """Send one request, with the handler's resource version or else a check for stale fields."""
+        assert isinstance(patch, dict)
+        facts = self.progress.facts
+        send = functools.partial(self._patch, type=type, subresource=subresource, target=facts.newest())
+        if facts.reads:  # the patch may change nothing in an older cached body
+            send = functools.partial(send, seen=version_number(facts.reads[-1]) or 0)
+        if facts.version is None:
+            # A request to a subresource has a resource version anyway.
+            is_checked = subresource is not None or facts.needs_check(patch)
+            response = await send(patch, check=functools.partial(facts.stale, patch) if is_checked else None)
+        else:
+            try:
+                response = await send(_with_version(patch, facts.version))
+            except Conflict as error:
+                raise StalePatch.of_version() from error
+        self.progress = self.progress._replace(facts=facts.after_write(patch, response))
+        return response
+
+    async def _patch(self, patch: Raw | Sequence[Raw], **options: Any) -> Raw:
+        meta = metadata(self.progress.facts.received)
+        target = (self.progress.resources[0], meta["name"], meta.get("namespace"))
+        return await self._writer.patch(*target, patch, written_by=self._written_by, manager=self._manager, **options)
+
+    async def _note_failure(self, part: Part, error: Exception) -> None:
+        """Prepare the next call after a conflict, and explain a repeated conflict or a rejected error condition."""
+        facts, resource = self.progress.facts, self.progress.resources[0]
+        if isinstance(error, Invalid) and not part.planned and part.conditions and part.conditions.managed:
+            part.conditions.managed.note_rejected(error)
+        if not isinstance(error, StalePatch):
+            return
+        if any(facts.resolutions[path].is_repeated for path in error.paths if path in facts.resolutions):
+            managers: set[str] = set()
+            token = is_optional_request.set(True)
+            try:
+                with contextlib.suppress(ApiError):  # the cache omits `managedFields`
+                    live = await self._writer.get_live(resource, facts.received)
+                    managers = {name for path in error.paths for name in managers_of(live, path_of(*path))}
+            finally:
+                is_optional_request.reset(token)
+            error = StalePatch.of_repeated(error.paths, managers - {self._manager})
+            error.retry_after = max(resolution.pause for resolution in facts.resolutions.values()) or None
+            self.progress = self.progress._replace(errors=(*self.progress.errors[:-1], error))
+        self._writer.require_read(resource, facts.received)
+
+    def _newest(self) -> Raw:
+        own = self.progress.facts.newest()
+        return newest_of(self._writer.newest(self.progress.resources[0], own), own)
+
+
+def _with_version(patch: Raw, version: str | None) -> Raw:
+    return {**patch, "metadata": {**metadata(patch), "resourceVersion": version}}
+
+
+def _missing(response: Raw, patch: Any, path: str = "") -> list[str]:
+    """
+    Return the field paths that a merge patch sets but the server's response lacks, which means that the server dropped
+    them.
+
+    Empty and zero values are ignored, because many kinds omit them.
+    """
+    if not isinstance(patch, dict):
+        return []
+    if not isinstance(response, dict):
+        return [path]
+    found: list[str] = []
+    for key, value in patch.items():
+        where = f"{path}.{key}" if path else key
+        if key in response:
+            found += _missing(response[key], value, where) if value else []
+        elif without_nulls(value):  # the server omits a map whose last key was removed
+            found.append(where)
+    return found

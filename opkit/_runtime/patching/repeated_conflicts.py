@@ -1,0 +1,190 @@
+"""
+End a conflict that a handler's list meets in every call (rule 7.40).
+
+Another call usually resolves a conflict, and lets the handler decide on the new list. It can't if another client writes
+more often than a call lasts, or if the handler itself writes the list with a client that opkit does not see.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Collection, Mapping
+from typing import Any, NamedTuple
+
+from opkit._core.api.body import Raw, identity
+from opkit._core.api.patch_fields import Path, dotted, value_at
+from opkit._core.bounded_dict import BoundedDict
+from opkit._core.config.defaults import DefaultsInEffect
+from opkit._core.reconcile.report import Subject
+from opkit._runtime.patching.list_edits import Items, ListEdits, as_items, common, difference, values_of
+from opkit._runtime.patching.own_client import OVERWRITTEN, OwnChange
+
+logger = logging.getLogger("opkit.objects")
+
+# Numbers of consecutive calls with a conflict.
+_EXPLAIN_AT = 3
+_RESOLVE_AT = 5
+_ABANDON_AT = 10
+
+# Below this probability that another client would write only during the calls, the calls count as the cause.
+_COINCIDENCE = 0.01
+
+# Shorter calls count as this many seconds, so that a burst of writes is no evidence.
+_SHORTEST_CALL = 0.2
+
+# A pause of this many times the call gives that evidence sooner than the backoff would.
+_PAUSE_FACTOR = 4
+
+_VERSION = ("metadata", "resourceVersion")
+
+# Deleted objects are forgotten, but a shared queue's worker sees no deletions.
+_MAX_OBJECTS = 10_000
+
+OWN_CLIENT_REMEDY = "write it with `cluster` or an injected client instead"
+OTHER_CLIENT_REMEDY = "build it from a `cluster.get` at the end of the handler, or use the `conditions` argument"
+
+_COMBINED = (
+    "so opkit applies the handler's edit to the stored list. If the handler writes the list with its own client, "
+    f"{OWN_CLIENT_REMEDY}. Otherwise, {OTHER_CLIENT_REMEDY}."
+)
+
+
+class _Streak(NamedTuple):
+    """Summarize the conflicts of one list in consecutive calls of a handler."""
+
+    calls: int
+    ended: float
+    stored: Items
+    """The list after the last call."""
+    added: Items
+    """The items that the other writer has added or changed during the last call."""
+    coincidence: float = 1.0
+    """The probability that a writer which is independent of the handler would have missed the pauses between calls."""
+    is_discarded: bool = False
+    """Whether the handler has received the other writer's items from the call before, and has replaced them."""
+    has_changed_in_pause: bool = False
+    own_change: OwnChange | None = None
+
+    def extended(self, edits: ListEdits, received: Items, started: float, ended: float) -> _Streak:
+        """Return the streak after one more call with a conflict."""
+        streak = _Streak(self.calls + 1, ended, edits.current, edits.added)
+        if difference(received, self.stored) or difference(self.stored, received):
+            return streak._replace(has_changed_in_pause=True)
+        duration = max(ended - started, _SHORTEST_CALL)
+        coincidence = self.coincidence * duration / (duration + max(started - self.ended, 0.0))
+        return streak._replace(
+            coincidence=coincidence,
+            is_discarded=self._is_discarded(edits),
+            has_changed_in_pause=self.has_changed_in_pause,
+        )
+
+    def _is_discarded(self, edits: ListEdits) -> bool:
+        """Return whether the handler has dropped the last call's items. An edit of one would keep its timestamp."""
+        varying = values_of(self.added) - values_of(edits.added)
+        return bool(self.added) and not common(self.added, edits.wanted) and varying.isdisjoint(values_of(edits.wanted))
+
+
+class Resolution(NamedTuple):
+    """Say how one call's conflict of a list ends."""
+
+    edits: ListEdits
+    streak: _Streak
+    items: list[Any] | None = None
+    """The list to store, or `None` if the handler must be called again."""
+    warning: str = ""
+    learned: OwnChange | None = None
+    pause: float = 0
+    """The seconds to wait before the next call, if a long pause would show who changes the list."""
+
+    @property
+    def is_repeated(self) -> bool:
+        """Return whether the conflict has lasted so long that its error should name the remedy."""
+        return self.streak.calls >= _EXPLAIN_AT
+
+
+class History(NamedTuple):
+    """Hold the conflicts of the calls before one handler call, and the times of this one."""
+
+    streaks: Mapping[Path, _Streak]
+    started: float
+    ended: float
+    own_changes: Mapping[Path, OwnChange] | None
+    """The changes that the handler is known to make with its own client, if the defaults let it overwrite them."""
+
+    def resolve(self, path: Path, edits: ListEdits, received: Items) -> Resolution:
+        """Decide whether the earlier calls show that another one would not end a conflict, and what to store then."""
+        streak = _Streak(1, self.ended, edits.current, edits.added)
+        if (earlier := self.streaks.get(path)) is not None:
+            streak = earlier.extended(edits, received, self.started, self.ended)
+            if self.own_changes is not None and streak.is_discarded:
+                streak = streak._replace(own_change=OwnChange.after_call(earlier.own_change, earlier.added, edits))
+        is_due, is_caused = streak.calls >= _RESOLVE_AT, streak.coincidence <= _COINCIDENCE
+        learned = (self.own_changes or {}).get(path)
+        if learned is not None and learned.covers(edits):
+            return Resolution(edits, streak, list(edits.wanted))
+        suspected = streak.own_change if streak.own_change and streak.own_change.covers(edits) else None
+        if suspected is not None and is_due and is_caused:
+            warning = OVERWRITTEN.format(remedy=OWN_CLIENT_REMEDY)
+            return Resolution(edits, streak, list(edits.wanted), warning, suspected.for_any_object(learned))
+        # Two new items may depend on each other, as free ports do.
+        both_extend = min(len(edits.current), len(edits.wanted)) > len(edits.known)
+        may_combine = is_due and (not both_extend or (is_caused and not streak.is_discarded))
+        if may_combine and (items := edits.combined()) is not None:
+            return Resolution(edits, streak, items, _COMBINED)
+        needs_cause = suspected is not None if streak.is_discarded else both_extend
+        awaits_cause = needs_cause and streak.calls >= _EXPLAIN_AT and not (is_caused or streak.has_changed_in_pause)
+        pause = _PAUSE_FACTOR * (self.ended - self.started)
+        return Resolution(edits, streak, pause=pause if awaits_cause and pause > 1 else 0)
+
+
+class RepeatedConflicts:
+    """Remember the list conflicts of one controller's handlers from call to call."""
+
+    def __init__(self, defaults: DefaultsInEffect) -> None:
+        self._defaults = defaults
+        self._streaks: BoundedDict[str, dict[str, dict[Path, _Streak]]] = BoundedDict(_MAX_OBJECTS)
+        """The streaks by UID, handler and path."""
+        self._own_changes: dict[str, dict[Path, OwnChange]] = {}
+        self._warned: set[tuple[str, Path]] = set()
+
+    def take(self, subject: Subject, handler: str, started: float, ended: float) -> History:
+        """Return the history of a call, and forget it: a call without a conflict ends every streak."""
+        by_handler = self._streaks.get(uid := identity(subject.body), {})
+        streaks = by_handler.pop(handler, {})
+        if not by_handler:
+            self.forget(uid)
+        may_overwrite = self._defaults.values.overwrites_own_client
+        return History(streaks, started, ended, self._own_changes.setdefault(handler, {}) if may_overwrite else None)
+
+    def record(self, subject: Subject, handler: str, resolutions: Mapping[Path, Resolution]) -> None:
+        """Remember the conflicts of a call, and warn once of each list that opkit stores despite a conflict."""
+        for path, (_, streak, items, warning, learned, _) in resolutions.items():
+            self._of(subject, handler)[path] = streak if items is None else streak._replace(stored=items)
+            if learned is not None:
+                self._own_changes[handler][path] = learned
+            if warning and (handler, path) not in self._warned:
+                self._warned.add((handler, path))
+                details = (dotted(path), handler, warning)
+                logger.warning("%s changes during every call of %s, %s", *details, extra=subject.log_fields())
+
+    def note_written(self, handler: str, body: Raw) -> None:
+        """Record the object after opkit has set its own conditions, which is no change during the pause."""
+        streaks = self._streaks.get(identity(body), {}).get(handler, {})
+        for path, streak in streaks.items():
+            streaks[path] = streak._replace(stored=as_items(value_at(body, path)) or [])
+
+    def abandons(self, subject: Subject, handler: str, history: History, paths: Collection[Path]) -> bool:
+        """Count a finalizer's conflict, and return whether it has lasted too long. No path means a resource version."""
+        streaks = self._of(subject, handler)
+        for path in paths or [_VERSION]:
+            if path not in streaks:  # `resolve` counts only lists
+                calls = history.streaks[path].calls if path in history.streaks else 0
+                streaks[path] = _Streak(calls + 1, history.ended, (), ())
+        return any(streak.calls >= _ABANDON_AT for streak in streaks.values())
+
+    def forget(self, uid: str) -> None:
+        """Forget the conflicts of a deleted object."""
+        self._streaks.pop(uid, None)
+
+    def _of(self, subject: Subject, handler: str) -> dict[Path, _Streak]:
+        return self._streaks.setdefault(identity(subject.body), {}).setdefault(handler, {})
