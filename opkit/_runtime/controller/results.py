@@ -239,8 +239,7 @@ class Results:
                 kept.progress = executor.progress
         if managed and kept:
             self._conflicts.note_written(report.handler, self._writer.newest(subject.resource, subject.body))
-        if managed or not executor.progress.errors:
-            self._warn_of_drop(subject, managed.unexplained(executor.dropped) if managed else executor.dropped)
+        self._warn_of_drop(subject, managed.unexplained(executor.dropped) if managed else executor.dropped)
 
     def _warn_of_drop(self, subject: Subject, lost: list[str]) -> None:
         if lost and not self._has_warned_of_drop:

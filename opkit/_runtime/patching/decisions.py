@@ -77,7 +77,6 @@ class Part(NamedTuple):
     """Hold what is stored by one successful request."""
 
     role: Role
-    planned: Raw
     fields: Raw
     conditions: ConditionsEdit | None = None
     step: Step = None
@@ -85,9 +84,9 @@ class Part(NamedTuple):
     rejection: ApiError | None = None
     """The error that the server has returned for exactly these fields."""
     read: Raw | None = None
-    conflicts: int = 0
-    stale: int = 0
-    had_conditions: bool = False
+    """The state of the object that was read for the conditions."""
+    tries: int = 0
+    """The number of its requests that have met another client's write."""
 
 
 class Progress(NamedTuple):
@@ -127,10 +126,10 @@ def _with_parts(progress: Progress, patch: Raw, conditions: ConditionsEdit | Non
     try:
         facts, rest = progress.facts.prepare(patch)
     except UNSENDABLE as error:
-        return progress._replace(parts=(*progress.parts, Part(Role.FIRST, {}, {}, conditions, step=error)))
+        return progress._replace(parts=(*progress.parts, Part(Role.FIRST, {}, conditions, step=error)))
     is_apart = "status" in rest and (conditions is not None or "status" in progress.resources[0].subresources)
     status = {"status": rest.pop("status")} if is_apart else {}
-    parts = (Part(Role.FIRST, rest, rest), Part(Role.FIRST, status, status, conditions))
+    parts = (Part(Role.FIRST, rest), Part(Role.FIRST, status, conditions))
     return progress._replace(facts=facts, parts=(*progress.parts, *(p for p in parts if p.fields or p.conditions)))
 
 
@@ -167,31 +166,32 @@ def after_success(progress: Progress, step: Step, response: Raw | None, newest: 
         return progress._replace(parts=(part._replace(step=None, read=response), *later))
     if part.role is not Role.WITHOUT_STATUS:
         return progress._replace(parts=later)
-    status = without_success({"status": part.planned["status"]}, progress.facts.known())
-    rejection = part.rejection if status == part.planned else None  # it may be about something that is left out now
+    status = without_success({"status": part.fields["status"]}, progress.facts.known())
+    rejection = part.rejection if status == part.fields else None  # it may be about something that is left out now
     return _with_searches(progress._replace(parts=later, searches=0), first_attempts(status, newest, rejection))
 
 
 def after_error(progress: Progress, step: Step, error: Exception) -> Progress:
     """Return the progress after a step has failed."""
     part, later = progress.parts[0], progress.parts[1:]
+    again = part._replace(step=None, tries=part.tries + isinstance(step, Send))
     if isinstance(error, StalePatch) and error.paths:
-        return _after_stale_fields(progress, error)
+        return _after_stale_fields(progress._replace(parts=(again, *later)), error)
     is_pinned = isinstance(step, Send) and step.based_on is not None
-    if is_pinned and isinstance(error, ApiError) and error.status == 409 and part.conflicts + 1 < _TRIES:
-        return progress._replace(parts=(part._replace(step=Read(error), conflicts=part.conflicts + 1), *later))
+    if is_pinned and isinstance(error, ApiError) and error.status == 409 and again.tries < _TRIES:
+        return progress._replace(parts=(again._replace(step=Read(error)), *later))
     if isinstance(error, NotFound) and not error.is_about_an_object and progress.resources[1:]:
-        return progress._replace(resources=progress.resources[1:], parts=(part._replace(step=None), *later))
+        return progress._replace(resources=progress.resources[1:], parts=(again, *later))
     rejection = error if isinstance(error, ApiError) and is_about_values(error) else None
     if part.role is Role.VALID_FIELDS and rejection is not None:
-        return _with_searches(progress._replace(parts=later), next_attempts(part.planned, rejection))
+        return _with_searches(progress._replace(parts=later), next_attempts(part.fields, rejection))
     if part.role is Role.VALID_FIELDS:
         return _failed(progress, error, *(other for other in later if other.role is not Role.VALID_FIELDS))
-    if part.role is Role.FIRST and "status" in part.planned and (rejection or isinstance(error, TypeError)):
-        rejection = None if part.conditions or part.had_conditions else rejection
-        later = (Part(Role.WITHOUT_STATUS, part.planned, part.planned, rejection=rejection), *later)
+    if part.role is Role.FIRST and "status" in part.fields and (rejection or isinstance(error, TypeError)):
+        rejection = None if part.conditions else rejection
+        later = (Part(Role.WITHOUT_STATUS, part.fields, rejection=rejection), *later)
         if part.conditions is not None and part.conditions.managed is None:
-            later += (Part(Role.CONDITIONS, {}, {}, part.conditions),)
+            later += (Part(Role.CONDITIONS, {}, part.conditions),)
     return _failed(progress, error, *later, *_managed_conditions(progress, error))
 
 
@@ -202,20 +202,18 @@ def _after_stale_fields(progress: Progress, error: StalePatch) -> Progress:
         wanted[CONDITIONS] = part.conditions.listed
     unedited = facts.unedited()
     lists = [path for path in error.paths if path not in unedited]
-    resolutions = facts.resolve({path: wanted[path] for path in lists}, error.current) if part.stale < _TRIES else {}
+    resolutions = facts.resolve({path: wanted[path] for path in lists}, error.current) if part.tries <= _TRIES else {}
     facts = facts._replace(resolutions={**facts.resolutions, **resolutions})
     combined = {path: resolution.items for path, resolution in resolutions.items() if resolution.items is not None}
     if combined:
         facts = facts._replace(live=newest_of(facts.newest(), error.current))  # the cache may be older
-    if part.conditions is not None and list(combined) == [CONDITIONS] and part.conditions.listed is not None:
-        return progress._replace(facts=facts)
-    fields = patch_of(dict(fields_of(without(part.fields, error.paths))) | combined)
-    part = part._replace(fields=fields, read=None, conflicts=0, stale=part.stale + 1)
+    fields = without(part.fields, [path for path in error.paths if path not in combined])
+    part = part._replace(fields=patch_of({path: combined.get(path, value) for path, value in fields_of(fields)}))
     if not (unresolved := [path for path in lists if path not in combined]):
         return progress._replace(facts=facts, parts=(part, *later))
     managed = _managed_conditions(progress, error)
     conditions = None if part.conditions is None or part.conditions.managed else part.conditions
-    part = part._replace(fields=without_stale(fields, unresolved), conditions=conditions, had_conditions=bool(managed))
+    part = part._replace(fields=without_stale(part.fields, unresolved), conditions=conditions)
     return _failed(progress._replace(facts=facts), StalePatch.of_fields(unresolved), part, *later, *managed)
 
 
@@ -227,17 +225,17 @@ def _managed_conditions(progress: Progress, error: Exception) -> list[Part]:
         return []
     if isinstance(error, NotFound) and error.is_about_an_object:
         return []
-    if part.planned and isinstance(error, ApiError) and (isinstance(error, StalePatch) or is_about_values(error)):
-        return [Part(Role.CONDITIONS, {}, {}, edit)]
-    has_handlers_edit = part.role is Role.CONDITIONS or part.planned or edit != ConditionsEdit(managed=edit.managed)
+    if part.fields and isinstance(error, ApiError) and (isinstance(error, StalePatch) or is_about_values(error)):
+        return [Part(Role.CONDITIONS, {}, edit)]
+    has_handlers_edit = part.role is Role.CONDITIONS or part.fields or edit != ConditionsEdit(managed=edit.managed)
     if has_handlers_edit or part.step is error or progress.facts.version is not None or not edit.managed.has_failed:
-        return [Part(Role.ERROR, {}, {}, ConditionsEdit(managed=edit.managed))]
+        return [Part(Role.ERROR, {}, ConditionsEdit(managed=edit.managed))]
     return []
 
 
 def _with_searches(progress: Progress, patches: list[Raw]) -> Progress:
     """Add attempts to store some fields of a rejected status, after the earlier such attempts."""
-    new = [Part(Role.VALID_FIELDS, patch, patch) for patch in patches[: _MAX_SEARCHES - progress.searches]]
+    new = [Part(Role.VALID_FIELDS, patch) for patch in patches[: _MAX_SEARCHES - progress.searches]]
     parts = sorted((*progress.parts, *new), key=lambda part: part.role is not Role.VALID_FIELDS)
     return progress._replace(parts=tuple(parts), searches=progress.searches + len(new))
 

@@ -96,7 +96,7 @@ class PatchExecutor:
     async def _note_failure(self, part: Part, error: Exception) -> None:
         """Prepare the next call after a conflict, and explain a repeated conflict or a rejected error condition."""
         facts, resource = self.progress.facts, self.progress.resources[0]
-        if isinstance(error, Invalid) and not part.planned and part.conditions and part.conditions.managed:
+        if isinstance(error, Invalid) and not part.fields and part.conditions and part.conditions.managed:
             part.conditions.managed.note_rejected(error)
         if not isinstance(error, StalePatch):
             return
