@@ -7,6 +7,7 @@ another client's change of those fields.
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any, NamedTuple
 
@@ -143,7 +144,7 @@ class Facts(NamedTuple):
         if not replaces_list(path, patch_of({path: value}), current) or _are_equal(stored, value):
             return False
         if value is not None and (resolution := self.resolutions.get(path)) and value is resolution.items:
-            return not _are_equal(stored, resolution.edits.current)  # it is right for one state only
+            return as_items(stored) != resolution.edits.current  # it is right for one state only
         return any(_undoes(source, stored, value) for source in self._sources(path, value))
 
     def _sources(self, path: Path, value: Any) -> list[Any]:
@@ -164,12 +165,12 @@ class Facts(NamedTuple):
         """Return how the conflicts of the handler's stale lists with the object `current` end."""
         resolutions = {}
         for path, value in lists.items():
-            earlier = self.resolutions.get(path)  # `value` may be the combined list for an older state
-            source, wanted = (
-                (earlier.edits.known, earlier.edits.wanted) if earlier else (self._sources(path, value)[0], value)
-            )
-            if self.history is not None and (edits := ListEdits.of(source, value_at(current, path), wanted)):
-                resolutions[path] = self.history.resolve(path, edits, as_items(value_at(self.received, path)) or [])
+            sources = self._sources(path, value)
+            edits = ListEdits.of(sources[0], value_at(current, path), value, *(sources if self.reads else ()))
+            if edits and (earlier := self.resolutions.get(path)):  # `value` may be the combined list for an older state
+                edits = dataclasses.replace(earlier.edits, current=edits.current)
+            if edits and self.history is not None:
+                resolutions[path] = self.history.resolve(path, edits, as_items(value_at(self.received, path)))
         return resolutions
 
     def list_to_store(self, path: Path, wanted: list[Any]) -> list[Any]:

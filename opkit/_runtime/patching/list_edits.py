@@ -1,8 +1,8 @@
 """
 Compare two concurrent edits of one list, and combine them (rules 7.34 and 7.40).
 
-opkit does not know which field identifies an item, so it compares whole items, and the values inside them. Every doubt
-counts as a conflict.
+The stored list must be one that the two edits could have produced, one after the other. opkit does not know what
+identifies an item, so a changed one looks like a removal and an insertion. Every doubt counts as a conflict.
 """
 
 from __future__ import annotations
@@ -10,17 +10,28 @@ from __future__ import annotations
 import collections
 import dataclasses
 import functools
-import itertools
 import json
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
 from opkit._core.api.body import without_nulls
 
-Items = Sequence[Any]
-
 Value = tuple[tuple[str | int, ...], str]
 """The path of a scalar inside an item, and its JSON text."""
+
+
+class Item(str):
+    """Represent an item of a list by its JSON text, and the number of equal items before it."""
+
+    value: Any
+    text: str
+
+    @functools.cached_property
+    def values(self) -> frozenset[Value]:
+        return frozenset(_scalars(without_nulls(self.value), ()))
+
+
+Items = Sequence[Item]
 
 
 @dataclasses.dataclass(frozen=True)
@@ -33,12 +44,16 @@ class ListEdits:
     """The stored list, with the other client's edit."""
     wanted: Items
     """The handler's list."""
+    reads: Sequence[Items] = ()
+    """The lists on which the handler's may be based, if it has read the object."""
 
     @classmethod
-    def of(cls, known: Any, current: Any, wanted: Any) -> ListEdits | None:
+    def of(cls, *values: Any) -> ListEdits | None:
         """Return the edits of a field with these values, or `None` unless each is a list or absent."""
-        known, current, wanted = map(as_items, (known, current, wanted))
-        return None if None in (known, current, wanted) else cls(known, current, wanted)
+        if not all(isinstance(value, list | None) for value in values):
+            return None
+        known, current, wanted, *reads = map(as_items, values)
+        return cls(known, current, wanted, reads)
 
     @functools.cached_property
     def added(self) -> Items:
@@ -50,119 +65,178 @@ class ListEdits:
         """Return the items that the other client has removed, and the old versions of those that it has changed."""
         return difference(self.known, self.current)
 
-    @functools.cached_property
-    def _unstored(self) -> Items:
-        return difference(self.wanted, self.current)
-
-    @functools.cached_property
-    def _identifying(self) -> frozenset[Value]:
-        """Return the values that a single stored item shares with its old version. A new item has none of them."""
-        counts = collections.Counter(value for values in _values_by_item(self.current) for value in values)
-        return frozenset(value for value in values_of(self.removed) if counts[value] == 1)
-
     def undoes_nothing(self) -> bool:
         """Return whether the handler's list has all of the other client's changes."""
-        unstored = _values_by_item(self._unstored)
-        for missing in _values_by_item(common(self.added, difference(self.current, self.wanted))):
-            # The handler may have extended a changed item. Two new items, however, can be alike by chance.
-            if missing.isdisjoint(self._identifying) or not any(missing < values for values in unstored):
-                return False
-        return not self._restores_old_content() and self._keeps_order()
-
-    def _restores_old_content(self) -> bool:
-        """Return whether the handler's list has an item or a value that the other client has removed."""
-        outdated = values_of(self.removed) - values_of(self.current)
-        if common(self.removed, self._unstored) or outdated & values_of(self._unstored):
-            return True
-        # A removed value may also be in other items, so look for whole old versions that were extended.
-        successors = _values_by_item(self.added)
-        pairs = itertools.product(_values_by_item(self.removed), _values_by_item(self._unstored))
-        return any(not any(old <= values <= new for values in successors) for old, new in pairs if old <= new)
-
-    def _keeps_order(self) -> bool:
-        known, current, wanted = (list(map(_text, items)) for items in (self.known, self.current, self.wanted))
-        if any(len(set(texts)) < len(texts) for texts in (known, current, wanted)):
-            # With equal items, positions may have a meaning.
-            return _is_subsequence(current, wanted) or _is_subsequence(wanted, current)
-        shared = set(known) & set(current) & set(wanted)
-        known, current, wanted = ([text for text in texts if text in shared] for texts in (known, current, wanted))
-        return current in (known, wanted)
+        return self._has_their_items() and self._keeps_order()
 
     def follows_current(self) -> bool:
         """Return whether the handler's list shows that it was built from `current`, which the handler has read."""
-        if self._restores_old_content() or not self._keeps_order():
+        return self._has_their_items(was_read=True) and (self._keeps_order() or self._shows_their_edit())
+
+    def _has_their_items(self, *, was_read: bool = False) -> bool:
+        """Return whether the handler's list has what they have added or changed, and nothing that they have removed."""
+        unstored = difference(self.wanted, self.current)
+        if not set(self.removed).isdisjoint(unstored) or not self._keeps_positions(self.current, self.wanted):
             return False
-        known = values_of(self.known)
-        wanted = values_of(self.wanted)
-        # It may lack a changed item, or edit it further. Lacking a new one looks just like an outdated list.
-        for values in _values_by_item(common(self.added, difference(self.current, self.wanted))):
-            identifying = values & self._identifying
-            is_dropped = identifying.isdisjoint(wanted)
-            has_new_values = not values <= known and values - known <= wanted
-            if not identifying or not (is_dropped or has_new_values):
+        # Our edit of an item that they have removed looks just like a new item.
+        outdated = values_of(self.removed) - values_of(self.added)
+        if unstored and (len(self.removed) > len(self.added) or outdated & values_of(unstored)):
+            return False
+        old, theirs, ours = map(_by_unique_value, (self.removed, self.current, unstored))
+        may_drop, wanted = was_read and _moves_nothing(self.known, self.current), values_of(self.wanted)
+        for item in difference(self.added, self.wanted):
+            # A changed item may be edited further, or dropped after a read. Two new ones can be alike by chance.
+            keys = [value for value in item.values if value in old and value in theirs]
+            versions = {(old[key], item, ours[key]) for key in keys if key in ours}
+            is_dropped = may_drop and keys and wanted.isdisjoint(keys)
+            if not is_dropped and not any(_has_change(*(one.value for one in three)) for three in versions):
                 return False
         return True
 
+    def _keeps_positions(self, first: Items, second: Items) -> bool:
+        """Return whether one list only adds to the other, if some items are equal. Then positions have a meaning."""
+        if all(len({item.text for item in items}) == len(items) for items in (self.known, self.current, self.wanted)):
+            return True
+        return _is_subsequence(first, second) or _is_subsequence(second, first)
+
+    def _keeps_order(self) -> bool:
+        """Return whether it is certain that they have moved nothing, or that the handler's list has their order."""
+        is_plain = len(difference(self.current, self.wanted)) <= 1
+        return _moves_nothing(self.known, self.current) or (is_plain and _moves_nothing(self.current, self.wanted))
+
+    def _shows_their_edit(self) -> bool:
+        """Return whether a list that has their items could have got them, or their order, only by chance."""
+        if _is_reordered(self.known, self.current):
+            return _is_reordered(self.known, self.wanted) and not _is_reordered(self.current, self.wanted)
+        return bool(self.added) and not _moves_nothing(self.known, self.wanted)
+
     def combined(self) -> list[Any] | None:
-        """Return the stored list with the handler's edit, or `None` unless both edits survive in it."""
-        dropped = difference(self.known, self.wanted)
-        if difference(dropped, self.current):
-            return None  # both have changed the same item
-        new_items = difference(difference(self.wanted, self.known), self.added)
-        result = _inserted(difference(self.current, dropped), new_items, self.wanted)
-        edits = (ListEdits(self.known, edited, result) for edited in (self.current, self.wanted))
-        return result if all(edit.undoes_nothing() for edit in edits) else None
+        """Return the list with both edits, or `None` if they may concern the same item, or both move items."""
+        if any(self._may_be_based_on(read) for read in self.reads):
+            return None  # some of the handler's edit may be theirs
+        if not self.reads and self._has_their_items() and self._shows_their_edit():
+            return [item.value for item in self.wanted]  # it has read the list with its own client
+        for edited, other in ((self.wanted, self.current), (self.current, self.wanted)):
+            result = _replayed(self.known, edited, other)
+            if result is not None and all(self._keeps_positions(items, result) for items in (edited, other)):
+                return [item.value for item in result]
+        return None
+
+    def _may_be_based_on(self, read: Items) -> bool:
+        has_old_order = _is_reordered(read, self.wanted) and not _is_reordered(self.known, self.wanted)
+        if has_old_order or not set(difference(self.known, read)).isdisjoint(self.wanted):
+            return False
+        added = values_of(difference(read, self.known))
+        return not added.isdisjoint(values_of(difference(self.wanted, self.known))) if added else read != self.known
 
 
-def _inserted(items: Items, new_items: Items, order: Items) -> list[Any]:
-    """Return a list in which each new item precedes the same item as in `order`, or else comes last."""
-    present = set(map(_text, items))
-    unplaced = collections.Counter(map(_text, new_items))
-    preceding: dict[str, list[Any]] = {}
-    waiting: list[Any] = []
-    for item in order:
-        text = _text(item)
-        if unplaced[text]:
-            unplaced[text] -= 1
-            waiting.append(item)
-        elif text in present:
-            preceding.setdefault(text, []).extend(waiting)
-            waiting = []
-    return [placed for item in items for placed in (*preceding.pop(_text(item), ()), item)] + waiting
+def _has_change(old: Any, theirs: Any, ours: Any) -> bool:
+    """Return whether our version of a value has the change from the old version to theirs."""
+    if _text(theirs) in (_text(old), _text(ours)):
+        return True
+    if all(isinstance(value, dict) for value in (old or {}, theirs, ours)):
+        return all(_has_change((old or {}).get(key), theirs.get(key), ours.get(key)) for key in (old or {}) | theirs)
+    edits = ListEdits.of(old, theirs, ours)
+    return edits is not None and edits.undoes_nothing()
 
 
-def as_items(value: Any) -> Items | None:
-    """Return a field's value as a list, which is empty if the field is absent, or `None` if it is something else."""
-    if value is None:
-        return []
-    return value if isinstance(value, list) else None
-
-
-def difference(items: Items, others: Items) -> list[Any]:
-    """Return the items that are left after removing an equal item for each of `others`."""
-    unmatched = collections.Counter(map(_text, others))
-    left = []
-    for item in items:
-        text = _text(item)
-        if unmatched[text]:
-            unmatched[text] -= 1
+def _replayed(known: Items, edited: Items, other: Items) -> list[Item] | None:
+    """Return the `other` list with the edit from `known` to `edited`, or `None` if that moves items or has no place."""
+    if _is_reordered(known, edited):
+        return None
+    places = {item: place for place, item in enumerate(other)}
+    ranks = {item: rank for rank, item in enumerate(difference(other, difference(other, known)))}
+    inserted: dict[int, list[Item]] = collections.defaultdict(list)
+    for before, old, new, after in _changes(known, edited):
+        at = [places[item] for item in old if item in places]
+        if len(at) < len(old):
+            return None
+        if old and at == list(range(at[0], at[0] + len(old))):
+            inserted[at[0]] += new
+        elif old and _are_versions(old, new):
+            for place, item in zip(at, new, strict=True):
+                inserted[place].append(item)
+        elif not old and (before is None or after is None):
+            inserted[len(other) if after is None else 0] += new
+        elif not old and after in ranks and ranks.get(before, ranks[after] - 1) == ranks[after] - 1:
+            inserted[places[after]] += new
+        elif not old and before in ranks and after not in ranks:
+            inserted[places[before] + 1] += new
         else:
-            left.append(item)
-    return left
+            return None
+    removed, result = set(difference(known, edited)), []
+    for place in range(len(other) + 1):
+        result += [item for item in inserted.get(place, ()) if item not in places]
+        result += [item for item in other[place : place + 1] if item not in removed]
+    return result
 
 
-def common(items: Items, others: Items) -> list[Any]:
-    """Return the items that have an equal among `others`."""
-    return difference(items, difference(items, others))
+def _changes(known: Items, edited: Items) -> Iterator[tuple[Any, Items, Items, Any]]:
+    """Yield each changed part of a list without moves: the item before it, its old and new items, and the next item."""
+    places = {item: place for place, item in enumerate(edited)}
+    before, old, start = None, [], 0
+    for item in (*known, None):
+        if item is not None and item not in places:
+            old.append(item)
+            continue
+        end = len(edited) if item is None else places[item]
+        if old or start < end:
+            yield before, old, edited[start:end], item
+        before, old, start = item, [], end + 1
 
 
-def values_of(items: Iterable[Any]) -> frozenset[Value]:
+def _moves_nothing(before: Items, after: Items) -> bool:
+    """Return whether an edit only inserts items, only removes them, or only changes them in place."""
+    if _is_subsequence(before, after) or _is_subsequence(after, before):
+        return True
+    old, new = difference(before, after), difference(after, before)
+    changed = [pair for pair in zip(before, after, strict=False) if pair[0] != pair[1]]
+    return len(before) == len(after) and len(changed) == len(old) and _are_versions(old, new)
+
+
+def _are_versions(old: Items, new: Items) -> bool:
+    """Return whether some fields tell the old items apart, and are the same in the new items, in the same order."""
+    if len(old) != len(new):
+        return False
+    kept = [dict(first.values & second.values) for first, second in zip(old, new, strict=True)]
+    paths = set(kept[0]).intersection(*kept)
+    return len({tuple(values[path] for path in paths) for values in kept}) == len(kept)
+
+
+def _is_reordered(before: Items, after: Items) -> bool:
+    return difference(before, difference(before, after)) != difference(after, difference(after, before))
+
+
+def _is_subsequence(part: Items, whole: Items) -> bool:
+    remaining = (item.text for item in whole)
+    return all(item.text in remaining for item in part)
+
+
+def as_items(value: Any) -> list[Item]:
+    """Return the items of a field. An absent one has none, and any other value than a list is a single item."""
+    items, counts = [], collections.Counter[str]()
+    for element in value if isinstance(value, list) else [] if value is None else [value]:
+        text = _text(element)
+        items.append(item := Item(f"{text} {counts[text]}"))
+        item.value, item.text = element, text
+        counts[text] += 1
+    return items
+
+
+def difference(items: Items, others: Items) -> list[Item]:
+    """Return the items that are not among `others`."""
+    excluded = set(others)
+    return [item for item in items if item not in excluded]
+
+
+def values_of(items: Iterable[Item]) -> frozenset[Value]:
     """Return the scalars in some items, each with its path inside its item."""
-    return frozenset(value for item in items for value in _scalars(without_nulls(item), ()))
+    return frozenset(value for item in items for value in item.values)
 
 
-def _values_by_item(items: Items) -> list[frozenset[Value]]:
-    return [values_of([item]) for item in items]
+def _by_unique_value(items: Items) -> dict[Value, Item]:
+    counts = collections.Counter(value for item in items for value in item.values)
+    return {value: item for item in items for value in item.values if counts[value] == 1}
 
 
 def _scalars(value: Any, path: tuple[str | int, ...]) -> Iterator[Value]:
@@ -175,8 +249,3 @@ def _scalars(value: Any, path: tuple[str | int, ...]) -> Iterator[Value]:
 
 def _text(item: Any) -> str:
     return json.dumps(without_nulls(item), sort_keys=True, default=repr)
-
-
-def _is_subsequence(part: Sequence[str], whole: Sequence[str]) -> bool:
-    remaining = iter(whole)
-    return all(text in remaining for text in part)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from opkit._runtime.patching.list_edits import Items, ListEdits, Value, common, values_of
+from opkit._runtime.patching.list_edits import Items, ListEdits, Value, values_of
 
 OVERWRITTEN = (
     "but not between calls. opkit concludes that the handler writes the list with its own client, and lets `patch` "
@@ -31,7 +31,7 @@ class OwnChange(NamedTuple):
     def covers(self, edits: ListEdits) -> bool:
         """Return whether the other edit of a list is such a change, and touches only what the handler replaces."""
         is_similar = 0 < len(edits.added) <= self.size and self.values <= values_of(edits.added)
-        return is_similar and not common(edits.removed, edits.wanted)
+        return is_similar and set(edits.removed).isdisjoint(edits.wanted)
 
     def for_any_object(self, learned: OwnChange | None) -> OwnChange | None:
         """Return what identifies this change in a single call, which only constant values can."""

@@ -16,7 +16,7 @@ from opkit._core.api.patch_fields import Path, dotted, value_at
 from opkit._core.bounded_dict import BoundedDict
 from opkit._core.config.defaults import DefaultsInEffect
 from opkit._core.reconcile.report import Subject
-from opkit._runtime.patching.list_edits import Items, ListEdits, as_items, common, difference, values_of
+from opkit._runtime.patching.list_edits import Items, ListEdits, as_items, values_of
 from opkit._runtime.patching.own_client import OVERWRITTEN, OwnChange
 
 logger = logging.getLogger("opkit.objects")
@@ -68,7 +68,7 @@ class _Streak(NamedTuple):
     def extended(self, edits: ListEdits, received: Items, started: float, ended: float) -> _Streak:
         """Return the streak after one more call with a conflict."""
         streak = _Streak(self.calls + 1, ended, edits.current, edits.added)
-        if difference(received, self.stored) or difference(self.stored, received):
+        if received != self.stored:
             return streak._replace(has_changed_in_pause=True)
         duration = max(ended - started, _SHORTEST_CALL)
         coincidence = self.coincidence * duration / (duration + max(started - self.ended, 0.0))
@@ -81,7 +81,11 @@ class _Streak(NamedTuple):
     def _is_discarded(self, edits: ListEdits) -> bool:
         """Return whether the handler has dropped the last call's items. An edit of one would keep its timestamp."""
         varying = values_of(self.added) - values_of(edits.added)
-        return bool(self.added) and not common(self.added, edits.wanted) and varying.isdisjoint(values_of(edits.wanted))
+        return (
+            bool(self.added)
+            and set(self.added).isdisjoint(edits.wanted)
+            and varying.isdisjoint(values_of(edits.wanted))
+        )
 
 
 class Resolution(NamedTuple):
@@ -121,11 +125,13 @@ class History(NamedTuple):
         is_due, is_caused = streak.calls >= _RESOLVE_AT, streak.coincidence <= _COINCIDENCE
         learned = (self.own_changes or {}).get(path)
         if learned is not None and learned.covers(edits):
-            return Resolution(edits, streak, list(edits.wanted))
+            return Resolution(edits, streak, [item.value for item in edits.wanted])
         suspected = streak.own_change if streak.own_change and streak.own_change.covers(edits) else None
         if suspected is not None and is_due and is_caused:
             warning = OVERWRITTEN.format(remedy=OWN_CLIENT_REMEDY)
-            return Resolution(edits, streak, list(edits.wanted), warning, suspected.for_any_object(learned))
+            return Resolution(
+                edits, streak, [item.value for item in edits.wanted], warning, suspected.for_any_object(learned)
+            )
         # Two new items may depend on each other, as free ports do.
         both_extend = min(len(edits.current), len(edits.wanted)) > len(edits.known)
         may_combine = is_due and (not both_extend or (is_caused and not streak.is_discarded))
@@ -159,7 +165,7 @@ class RepeatedConflicts:
     def record(self, subject: Subject, handler: str, resolutions: Mapping[Path, Resolution]) -> None:
         """Remember the conflicts of a call, and warn once of each list that opkit stores despite a conflict."""
         for path, (_, streak, items, warning, learned, _) in resolutions.items():
-            self._of(subject, handler)[path] = streak if items is None else streak._replace(stored=items)
+            self._of(subject, handler)[path] = streak if items is None else streak._replace(stored=as_items(items))
             if learned is not None:
                 self._own_changes[handler][path] = learned
             if warning and (handler, path) not in self._warned:
@@ -171,7 +177,7 @@ class RepeatedConflicts:
         """Record the object after opkit has set its own conditions, which is no change during the pause."""
         streaks = self._streaks.get(identity(body), {}).get(handler, {})
         for path, streak in streaks.items():
-            streaks[path] = streak._replace(stored=as_items(value_at(body, path)) or [])
+            streaks[path] = streak._replace(stored=as_items(value_at(body, path)))
 
     def abandons(self, subject: Subject, handler: str, history: History, paths: Collection[Path]) -> bool:
         """Count a finalizer's conflict, and return whether it has lasted too long. No path means a resource version."""

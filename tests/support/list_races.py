@@ -1,0 +1,152 @@
+"""Generate two concurrent edits of a list whose items have an identity that opkit can't see, and their lawful results."""
+
+import dataclasses
+import itertools
+import random
+from typing import NamedTuple
+
+USERS = 3
+STATES = ("pending", "active", "done")
+
+
+class Entry(NamedTuple):
+    id: int
+    state: str = "pending"
+    beat: int = 0
+
+
+class Shape(NamedTuple):
+    """Convert between a list of entries and the list that the API server stores."""
+
+    dump: object
+    load: object
+    is_nested: bool = False
+
+
+def each(dump, load):
+    return Shape(lambda entries: [dump(entry) for entry in entries], lambda items: tuple(load(item) for item in items))
+
+
+def inside_an_item(shape):
+    return Shape(
+        lambda entries: [{"name": "other"}, {"name": "outer", "items": shape.dump(entries)}],
+        lambda items: shape.load(items[1]["items"]),
+        is_nested=True,
+    )
+
+
+KEYED = each(
+    lambda entry: {"name": f"n{entry.id}", "state": entry.state, "beat": entry.beat},
+    lambda item: Entry(int(item["name"][1:]), item["state"], item["beat"]),
+)
+STRINGS = each(
+    lambda entry: "/".join(map(str, entry)),
+    lambda item: Entry(int(item.split("/")[0]), item.split("/")[1], int(item.split("/")[2])),
+)
+SHAPES = {
+    "keyed": KEYED,
+    "composite": each(
+        lambda entry: {"user": entry.id % USERS, "role": entry.id // USERS, "state": entry.state, "beat": entry.beat},
+        lambda item: Entry(item["role"] * USERS + item["user"], item["state"], item["beat"]),
+    ),
+    "strings": STRINGS,
+    "lists": each(list, lambda item: Entry(*item)),
+    "inner items": inside_an_item(KEYED),
+    "inner strings": inside_an_item(STRINGS),
+}
+
+START, END = -1, -2
+
+
+class Step(NamedTuple):
+    """Insert, remove, change or move one entry. `neighbors` are the IDs between which its author has put it."""
+
+    verb: str
+    id: int
+    state: str = ""
+    neighbors: tuple = ()
+
+    def results(self, entries):
+        """Return the lists that the step can produce. An entry may go next to either neighbor."""
+        found = next((entry for entry in entries if entry.id == self.id), None)
+        others = tuple(entry for entry in entries if entry.id != self.id)
+        if self.verb == "remove":
+            return [others]
+        if self.verb == "change":
+            return [tuple(entry._replace(state=self.state) if entry is found else entry for entry in entries)]
+        if (self.verb == "move") != (found is not None):
+            return [entries]
+        ids = [START, *(entry.id for entry in others), END]
+        before, after = self.neighbors
+        places = [ids.index(one) - shift for one, shift in ((after, 1), (before, 0)) if one in ids]
+        entry = found or Entry(self.id)
+        return [(*others[:place], entry, *others[place:]) for place in places or range(len(others) + 1)]
+
+
+def applied(edit, entries):
+    for step in edit:
+        entries = step.results(entries)[0]
+    return entries
+
+
+def random_edit(rng, entries, new_ids):
+    edit = []
+    for _ in range(rng.choice([1, 1, 2])):
+        verb = rng.choice(["insert", "remove", "change", "change all", "move"]) if entries else "insert"
+        id_ = new_ids.pop() if verb == "insert" else rng.choice(entries).id
+        ids = [START, *(entry.id for entry in entries if entry.id != id_), END]
+        place, state = rng.randrange(len(ids) - 1), rng.choice(STATES[1:])
+        steps = [Step(verb, id_, state, (ids[place], ids[place + 1]))]
+        if verb == "change all":
+            steps = [Step("change", entry.id, state) for entry in entries]
+        edit += steps
+        entries = applied(steps, entries)
+    return edit
+
+
+@dataclasses.dataclass
+class Race:
+    initial: tuple
+    ours: list
+    theirs: list
+
+    @classmethod
+    def of(cls, rng: random.Random):
+        ids = rng.sample(range(USERS * USERS), USERS * USERS)
+        initial = tuple(Entry(ids.pop(), rng.choice(STATES[:2])) for _ in range(rng.randint(1, 5)))
+        return cls(initial, random_edit(rng, initial, ids), random_edit(rng, initial, ids))
+
+    def allows(self, entries):
+        """Return whether the two edits could have produced a list, one after the other."""
+        ways = [equivalent_edits(self.initial, edit) for edit in (self.ours, self.theirs)]
+        for first, second in itertools.chain(itertools.product(*ways), itertools.product(*reversed(ways))):
+            lists = {self.initial}
+            for step in (*first, *second):
+                lists = {result for before in lists for result in step.results(before)}
+            if entries in lists:
+                return True
+        return False
+
+
+def equivalent_edits(initial, edit):
+    """Return the edits with no more steps that give the same list. A client sends only that list, not its steps."""
+    result = applied(edit, initial)
+    changes = [Step("change", entry.id, entry.state) for entry in result if entry not in initial]
+    others = [step for step in edit if step.verb != "change"]
+    found, ways = [] if others else [changes], [([], initial)]
+    for _ in others:
+        ways = [
+            ([*steps, step], step.results(entries)[0])
+            for steps, entries in ways
+            for step in similar_steps(others, entries)
+        ]
+        found += [[*steps, *changes] for steps, entries in ways if applied(changes, entries) == result]
+    return [edit, *found]
+
+
+def similar_steps(steps, entries):
+    for verb, id_, *_ in steps:
+        for one in [entry.id for entry in entries] if verb == "move" else [id_]:
+            ids = [START, *(entry.id for entry in entries if entry.id != one), END]
+            for neighbors in itertools.pairwise(ids) if verb != "remove" else [()]:
+                yield Step(verb, one, neighbors=neighbors)
