@@ -5,13 +5,14 @@ Process a finished reconcile: send the handler's patch (even after a failure), l
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import functools
 import logging
 import random
 from collections.abc import Callable
 from typing import Any
 
-from opkit._core.api.body import Raw, identity
+from opkit._core.api.body import Raw, identity, is_deleting
 from opkit._core.api.conditions import are_changed, without_changes
 from opkit._core.api.health import HEALTH_CONDITIONS
 from opkit._core.api.resource import TrackedResource
@@ -28,6 +29,7 @@ from opkit._runtime.patching.facts import Facts, StalePatch
 from opkit._runtime.patching.repeated_conflicts import RepeatedConflicts
 from opkit._runtime.patching.unsent import UnsentPatch, UnsentPatches
 from opkit._runtime.recorder.failure_events import FailureEvents
+from opkit._runtime.recorder.recorder import EventRecorder, event_action_of
 from opkit._runtime.scheduling.retry_policy import RetryPolicy, is_free_retry
 from opkit._runtime.scheduling.throttle import Throttle
 from opkit._runtime.writer.writer import ObjectGone, Writer
@@ -66,6 +68,7 @@ class Results:
         unsent: UnsentPatches | None = None,
         throttle: Throttle | None = None,
         defaults: DefaultsInEffect | None = None,
+        events: EventRecorder | None = None,
     ) -> None:
         """
         Create the result processor. Without `failures`, failed reconciles are logged but no Kubernetes Events are
@@ -79,6 +82,7 @@ class Results:
         self._now = now
         self._random = random
         self._failures = failures
+        self._events = events
         self._errors = errors
         self._throttle = throttle
         self._unsent = unsent or UnsentPatches(writer)
@@ -184,22 +188,28 @@ class Results:
         has_written = kept is not None and bool(kept.progress.facts.own_writes)
         errors: list[Exception] = []
         await self._send(report, errors.append)
-        conflict = None
-        if kept is not None and not self._unsent.follows_another(kept):
-            facts = kept.progress.facts
-            # A handler's own write outdates the resource version that it has received, in every call.
-            conflict = None if has_written and facts.version is not None else kept.progress.conflict
-            if (
-                conflict
-                and facts.history
-                and self._conflicts.abandons(kept.subject, report.handler, facts.history, conflict.paths)
-            ):
-                conflict = None
+        conflict = None if kept is None or self._unsent.follows_another(kept) else kept.progress.conflict
+        if kept and conflict and await self._gives_up(kept, report.handler, has_written=has_written):
+            if report.outcome is Outcome.SUCCESS and self._events is not None:
+                message, action = f"{report.handler} gives up its patch: {conflict}", event_action_of(report.handler)
+                self._events.post(kept.subject.body, "PatchDropped", message, "Warning", action=action, is_ours=True)
+            conflict = None
         if conflict is not None and report.outcome is Outcome.SUCCESS:
             report.fail(f"the patch failed: {conflict}", conflict)
         elif errors:
             self.warn(report, "The patch of %s failed: %s", report.handler, errors[0])
         self._unsent.release(report.subject)
+
+    async def _gives_up(self, kept: UnsentPatch, handler: str, *, has_written: bool) -> bool:
+        """Count the conflict of a finalizer's patch, and return whether its finalizer is removed without that patch."""
+        subject, facts, current = kept.subject, kept.progress.facts, kept.subject.body
+        if not is_deleting(current):
+            with contextlib.suppress(ApiError):  # the next call then sees a change
+                current = await self._writer.get_or_list(subject.resource, current)
+        elif has_written and facts.version is not None:
+            return True  # a handler's own write outdates the resource version that it has received, in every call
+        paths = [path for error in kept.progress.errors if isinstance(error, StalePatch) for path in error.paths]
+        return facts.history is not None and self._conflicts.abandons(subject, handler, facts.history, paths, current)
 
     async def _send(
         self,
@@ -237,8 +247,8 @@ class Results:
             self._conflicts.record(subject, report.handler, executor.progress.facts.resolutions)
             if kept:
                 kept.progress = executor.progress
-        if managed and kept:
-            self._conflicts.note_written(report.handler, self._writer.newest(subject.resource, subject.body))
+        if managed:
+            self._conflicts.note_written(self._writer.newest(subject.resource, subject.body))
         self._warn_of_drop(subject, managed.unexplained(executor.dropped) if managed else executor.dropped)
 
     def _warn_of_drop(self, subject: Subject, lost: list[str]) -> None:

@@ -322,6 +322,7 @@ class Wiring:
             unsent=kind.unsent,
             throttle=throttle,
             defaults=runtime.defaults,
+            events=runtime.events,
         )
         secondaries = Secondaries(
             plan,

@@ -18,7 +18,7 @@ from opkit._core.api.watch import MetadataBody
 from opkit._crd.objects import as_json
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.patching.list_edits import ListEdits, as_items
-from opkit._runtime.patching.repeated_conflicts import OTHER_CLIENT_REMEDY, OWN_CLIENT_REMEDY, History, Resolution
+from opkit._runtime.patching.repeated_conflicts import REMEDY, History, Resolution
 from opkit._runtime.writer.own_writes import OwnWrite, as_known, sets_field
 from opkit._runtime.writer.writer import newest_of
 from opkit.errors import Conflict
@@ -49,8 +49,7 @@ class StalePatch(Conflict):
     def of_repeated(cls, paths: Collection[Path], managers: Collection[str]) -> StalePatch:
         """Return the error for lists that conflict in every call, with the other field managers that own them."""
         names = f" (field manager {', '.join(map(repr, sorted(managers)))})" if managers else ""
-        remedy = f"if that is the handler's own client, {OWN_CLIENT_REMEDY}; otherwise, {OTHER_CLIENT_REMEDY}"
-        return cls.of_fields(paths, f", as in the runs before{names}; {remedy}")
+        return cls.of_fields(paths, f", as in the runs before{names}; {REMEDY}")
 
     @classmethod
     def of_version(cls) -> StalePatch:

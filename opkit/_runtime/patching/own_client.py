@@ -12,7 +12,7 @@ from opkit._runtime.patching.list_edits import Items, ListEdits, Value, values_o
 
 OVERWRITTEN = (
     "but not between calls. opkit concludes that the handler writes the list with its own client, and lets `patch` "
-    "overwrite that write. To keep the check for other clients' changes, {remedy}."
+    "overwrite that write. To keep the check for other clients' changes, use `cluster` or an injected client instead."
 )
 
 

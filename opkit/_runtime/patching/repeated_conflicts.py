@@ -11,7 +11,7 @@ import logging
 from collections.abc import Collection, Mapping
 from typing import Any, NamedTuple
 
-from opkit._core.api.body import Raw, identity
+from opkit._core.api.body import Raw, identity, is_deleting
 from opkit._core.api.patch_fields import Path, dotted, value_at
 from opkit._core.bounded_dict import BoundedDict
 from opkit._core.config.defaults import DefaultsInEffect
@@ -40,13 +40,12 @@ _VERSION = ("metadata", "resourceVersion")
 # Deleted objects are forgotten, but a shared queue's worker sees no deletions.
 _MAX_OBJECTS = 10_000
 
-OWN_CLIENT_REMEDY = "write it with `cluster` or an injected client instead"
-OTHER_CLIENT_REMEDY = "build it from a `cluster.get` at the end of the handler, or use the `conditions` argument"
-
-_COMBINED = (
-    "so opkit applies the handler's edit to the stored list. If the handler writes the list with its own client, "
-    f"{OWN_CLIENT_REMEDY}. Otherwise, {OTHER_CLIENT_REMEDY}."
+REMEDY = (
+    "if that is the handler's own client, use `cluster` or an injected client instead; otherwise, repeat `cluster.get` "
+    "and a patch with its resource version, as in opkit's docs/guides/handlers.md#sharing-an-object"
 )
+
+_COMBINED = f"so opkit applies the handler's edit to the stored list. Another client writes that list: {REMEDY}."
 
 
 class _Streak(NamedTuple):
@@ -62,30 +61,26 @@ class _Streak(NamedTuple):
     """The probability that a writer which is independent of the handler would have missed the pauses between calls."""
     is_discarded: bool = False
     """Whether the handler has received the other writer's items from the call before, and has replaced them."""
-    has_changed_in_pause: bool = False
+    quiet_calls: int = 1
+    """The number of the last calls between which the list has not changed."""
     own_change: OwnChange | None = None
 
     def extended(self, edits: ListEdits, received: Items, started: float, ended: float) -> _Streak:
         """Return the streak after one more call with a conflict."""
         streak = _Streak(self.calls + 1, ended, edits.current, edits.added)
         if received != self.stored:
-            return streak._replace(has_changed_in_pause=True)
+            return streak
         duration = max(ended - started, _SHORTEST_CALL)
         coincidence = self.coincidence * duration / (duration + max(started - self.ended, 0.0))
-        return streak._replace(
-            coincidence=coincidence,
-            is_discarded=self._is_discarded(edits),
-            has_changed_in_pause=self.has_changed_in_pause,
-        )
-
-    def _is_discarded(self, edits: ListEdits) -> bool:
-        """Return whether the handler has dropped the last call's items. An edit of one would keep its timestamp."""
+        # A handler that has only edited the last call's items would keep their timestamps.
         varying = values_of(self.added) - values_of(edits.added)
-        return (
-            bool(self.added)
-            and set(self.added).isdisjoint(edits.wanted)
-            and varying.isdisjoint(values_of(edits.wanted))
-        )
+        is_kept = not self.added or set(self.added) & set(edits.wanted) or varying & values_of(edits.wanted)
+        return streak._replace(coincidence=coincidence, is_discarded=not is_kept, quiet_calls=self.quiet_calls + 1)
+
+    @property
+    def is_caused(self) -> bool:
+        """Return whether the calls evidently cause the other edit."""
+        return self.coincidence <= _COINCIDENCE
 
 
 class Resolution(NamedTuple):
@@ -115,30 +110,30 @@ class History(NamedTuple):
     own_changes: Mapping[Path, OwnChange] | None
     """The changes that the handler is known to make with its own client, if the defaults let it overwrite them."""
 
+    def extended(self, path: Path, edits: ListEdits, received: Items) -> _Streak:
+        """Return the streak of a list that has a conflict in this call."""
+        if (earlier := self.streaks.get(path)) is None:
+            return _Streak(1, self.ended, edits.current, edits.added)
+        streak = earlier.extended(edits, received, self.started, self.ended)
+        if self.own_changes is None or not streak.is_discarded:
+            return streak
+        return streak._replace(own_change=OwnChange.after_call(earlier.own_change, earlier.added, edits))
+
     def resolve(self, path: Path, edits: ListEdits, received: Items) -> Resolution:
         """Decide whether the earlier calls show that another one would not end a conflict, and what to store then."""
-        streak = _Streak(1, self.ended, edits.current, edits.added)
-        if (earlier := self.streaks.get(path)) is not None:
-            streak = earlier.extended(edits, received, self.started, self.ended)
-            if self.own_changes is not None and streak.is_discarded:
-                streak = streak._replace(own_change=OwnChange.after_call(earlier.own_change, earlier.added, edits))
-        is_due, is_caused = streak.calls >= _RESOLVE_AT, streak.coincidence <= _COINCIDENCE
-        learned = (self.own_changes or {}).get(path)
-        if learned is not None and learned.covers(edits):
-            return Resolution(edits, streak, [item.value for item in edits.wanted])
+        streak, wanted = self.extended(path, edits, received), [item.value for item in edits.wanted]
+        if (learned := (self.own_changes or {}).get(path)) is not None and learned.covers(edits):
+            return Resolution(edits, streak, wanted)
         suspected = streak.own_change if streak.own_change and streak.own_change.covers(edits) else None
-        if suspected is not None and is_due and is_caused:
-            warning = OVERWRITTEN.format(remedy=OWN_CLIENT_REMEDY)
-            return Resolution(
-                edits, streak, [item.value for item in edits.wanted], warning, suspected.for_any_object(learned)
-            )
+        if suspected is not None and streak.calls >= _RESOLVE_AT and streak.is_caused:
+            return Resolution(edits, streak, wanted, OVERWRITTEN, suspected.for_any_object(learned))
         # Two new items may depend on each other, as free ports do.
         both_extend = min(len(edits.current), len(edits.wanted)) > len(edits.known)
-        may_combine = is_due and (not both_extend or (is_caused and not streak.is_discarded))
-        if may_combine and (items := edits.combined()) is not None:
+        may_combine = not both_extend or (streak.is_caused and not streak.is_discarded)
+        if may_combine and streak.calls >= _RESOLVE_AT and (items := edits.combined()) is not None:
             return Resolution(edits, streak, items, _COMBINED)
         needs_cause = suspected is not None if streak.is_discarded else both_extend
-        awaits_cause = needs_cause and streak.calls >= _EXPLAIN_AT and not (is_caused or streak.has_changed_in_pause)
+        awaits_cause = needs_cause and not streak.is_caused and streak.quiet_calls == streak.calls >= _EXPLAIN_AT
         pause = _PAUSE_FACTOR * (self.ended - self.started)
         return Resolution(edits, streak, pause=pause if awaits_cause and pause > 1 else 0)
 
@@ -173,20 +168,22 @@ class RepeatedConflicts:
                 details = (dotted(path), handler, warning)
                 logger.warning("%s changes during every call of %s, %s", *details, extra=subject.log_fields())
 
-    def note_written(self, handler: str, body: Raw) -> None:
+    def note_written(self, body: Raw) -> None:
         """Record the object after opkit has set its own conditions, which is no change during the pause."""
-        streaks = self._streaks.get(identity(body), {}).get(handler, {})
-        for path, streak in streaks.items():
-            streaks[path] = streak._replace(stored=as_items(value_at(body, path)))
+        for streaks in self._streaks.get(identity(body), {}).values():
+            for path, streak in streaks.items():
+                streaks[path] = streak._replace(stored=as_items(value_at(body, path)))
 
-    def abandons(self, subject: Subject, handler: str, history: History, paths: Collection[Path]) -> bool:
+    def abandons(self, subject: Subject, handler: str, history: History, paths: Collection[Path], current: Raw) -> bool:
         """Count a finalizer's conflict, and return whether it has lasted too long. No path means a resource version."""
-        streaks = self._of(subject, handler)
-        for path in paths or [_VERSION]:
-            if path not in streaks:  # `resolve` counts only lists
-                calls = history.streaks[path].calls if path in history.streaks else 0
-                streaks[path] = _Streak(calls + 1, history.ended, (), ())
-        return any(streak.calls >= _ABANDON_AT for streak in streaks.values())
+        streaks, paths = self._of(subject, handler), paths or [_VERSION]
+        for path in set(paths) - streaks.keys():  # `resolve` counts only lists
+            received, stored = (as_items(value_at(body, path)) for body in (subject.body, current))
+            streaks[path] = history.extended(path, ListEdits(received, stored, ()), received)
+        if is_deleting(current):
+            return any(streak.calls >= _ABANDON_AT for streak in streaks.values())
+        # The object stays, so its write can wait for another client to pause.
+        return all(streaks[path].quiet_calls >= _ABANDON_AT and streaks[path].is_caused for path in paths)
 
     def forget(self, uid: str) -> None:
         """Forget the conflicts of a deleted object."""
