@@ -270,6 +270,7 @@ class HandlerCalls:
         """Add the duration and the handler's writes to the report of a finished call, and count the call."""
         if run.reason is None:
             self._status_warnings.check(run)
+            self._tools.warn_of_removed_finalizers(run)
         report.handler = handler.name
         report.duration = self._clock.now() - started
         self._count(handler, report.outcome, report.duration)

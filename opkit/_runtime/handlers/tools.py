@@ -6,10 +6,11 @@ import asyncio
 import contextlib
 import datetime
 import functools
+import logging
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 
-from opkit._core.api.body import Raw, identity, metadata
+from opkit._core.api.body import Raw, finalizers, identity, metadata
 from opkit._core.api.conditions import Conditions
 from opkit._core.api.resource import TrackedResource
 from opkit._core.reconcile.report import Subject
@@ -37,7 +38,14 @@ from opkit._runtime.resource.finalizers import Finalizers
 from opkit._runtime.resource.kind import KindState
 from opkit._runtime.resource.selection import ControllerSelector, Selection
 from opkit._runtime.scheduling.scheduler import Scheduler
-from opkit._runtime.writer.own_writes import OwnWrite
+from opkit._runtime.writer.own_writes import OwnWrite, as_known
+
+logger = logging.getLogger("opkit.finalizers")
+
+_REMOVES_FINALIZER = (
+    "%s removes the finalizer %s, so a deletion skips its cleanup until a later run adds it again. Keep it in "
+    "metadata.finalizers. To leave objects without it, use when= of @opkit.finalizer."
+)
 
 
 class HandlerTools:
@@ -70,7 +78,20 @@ class HandlerTools:
         self._kind = kind
         self._runtime = runtime
         self._on_child_write = on_child_write
+        self._removed_finalizers: set[str] = set()
         self.external_fields = kind.external_fields
+
+    def warn_of_removed_finalizers(self, run: Run) -> None:
+        """Warn once of each finalizer that a finished call removes with a patch, unless it is that finalizer's call."""
+        if not self._finalizers.declared:
+            return
+        left = finalizers(as_known(run.raw, [write for write in run.own_writes if not isinstance(write[0], list)]))
+        if "patch" in run.received and isinstance(meta := run.patch.get("metadata"), dict):
+            left = meta.get("finalizers", left) or []
+        for one in self._finalizers.of(run.raw) if isinstance(left, list | tuple) else ():
+            if one.name not in left and one.handler is not run.handler and one.name not in self._removed_finalizers:
+                self._removed_finalizers.add(one.name)
+                logger.warning(_REMOVES_FINALIZER, run.handler.name, one.name, extra=run.log_fields())
 
     def now(self) -> datetime.datetime:
         """Return the current time in UTC."""
