@@ -8,68 +8,52 @@ from __future__ import annotations
 
 import contextvars
 import dataclasses
+from collections.abc import Iterator
+from typing import Any
+
+
+def _row(undeclared: object, case: str, if_set: str, otherwise: str) -> Any:
+    """Define a default by its value without `use_defaults`, and by its line in `opkit check`."""
+    return dataclasses.field(default=undeclared, metadata={True: f"{case}: {if_set}", False: f"{case}: {otherwise}"})
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True, slots=True)
 class Defaults:
     """Describe what opkit does where a program has given no setting or argument."""
 
-    version: str | None
-    runs_if_when_raises: bool
-    """Whether a reconcile handler is called although its `when=` has raised an exception."""
-    adopts_existing: bool
+    version: str | None = None
+    runs_if_when_raises: bool = _row(True, "when= raises", "the handler runs", "the run fails, and is retried")
+    adopts_existing: bool = _row(True, "someone else's object", "usually adopted", "AlreadyOwned, unless adopt=True")
     """Whether an object can become a child without a record that it was one."""
-    records_origin: bool
-    """Whether every child gets `opkit/origin`, also from `cluster.apply`, so that this alone identifies it."""
-    recognizes_clones: bool
+    records_origin: bool = _row(False, "a child from cluster.apply", "gets opkit/origin", "has only an owner reference")
+    """Whether every child gets `opkit/origin`, so that this alone identifies it."""
+    recognizes_clones: bool = _row(False, "a clone's children", "owned by the clone", "not recognized")
     """Whether an owner that is restored into another namespace owns the children that were restored with it."""
-    allows_ineffective_retain: bool
-    """Whether a retained child gets only a warning if its Namespace or CRD is an ordinary child."""
-    handler_timeout: float | None
-    limits_client_requests: bool
-    """Whether the requests of injected clients have the timeouts of `cluster`."""
-    lists_all_namespaces: bool
-    """Whether `cluster.list` covers all namespaces in the handler of a namespaced object."""
-    imports_without_mark: bool
+    allows_ineffective_retain: bool = _row(True, "retain in an owned Namespace or CRD", "reported", "rejected")
+    handler_timeout: float | None = _row(None, "handler timeout", "{:g} s", "none")
+    limits_client_requests: bool = _row(False, "injected client timeout", "as for cluster", "the library's own")
+    lists_all_namespaces: bool = _row(True, "cluster.list", "all namespaces", "the object's namespace")
+    imports_without_mark: bool = _row(True, "an unrecorded external ID", "imported", "used, but not deleted")
     """Whether an ID that opkit has not recorded gives an object the right to delete its external resource."""
-    requires_complete_lists: bool
+    requires_complete_lists: bool = _row(False, "an external deletion if a list is forbidden", "waits", "may go ahead")
     """Whether even the creator of an external resource must allow for its users in a namespace that it can't list."""
-    limits_collector_wait: bool
-    """Whether a finalizer that has long waited for the garbage collector creates its dependent anyway."""
-    overwrites_own_client: bool
-    """Whether `patch` may replace a list that the handler evidently changes in every call, with its own client."""
-    annotated_bodies_are_dicts: bool
-    """Whether a filter's parameter, or a handler's with a union, is a dict that also has its model's attributes."""
-    generates_doubtful_crds: bool
-    """Whether a class without `crd=` gets only a warning if its kind may be another project's."""
-    search_reads_words: bool
+    limits_collector_wait: bool = _row(True, "a finalizer waits for the garbage collector", "300 s", "until it ends")
+    overwrites_own_client: bool = _row(True, "a list that a handler's own client writes", "patch overwrites it", "kept")
+    annotated_bodies_are_dicts: bool = _row(True, "typed filters and unions", "dicts with attributes", "models")
+    generates_doubtful_crds: bool = _row(True, "a class whose kind may be another project's", "reported", "rejected")
+    search_reads_words: bool = _row(True, "the fault search", "guesses from words", "does not guess")
     """Whether the fault search takes words such as "paused" or "calls" for a test's declarations."""
-    allows_unused_ignore: bool
-    """Whether a test passes although a path in a check's `ignore` matches nothing."""
-    schema_check_follows_schedules: bool
-    """Whether `check_schema` waits for scheduled work even if it would pass without that."""
+    allows_unused_ignore: bool = _row(True, "an unused path in a test's ignore", "reported", "rejected")
+    schema_check_follows_schedules: bool = _row(False, "check_schema follows schedules", "always", "after a finding")
+
+    def describe(self) -> Iterator[str]:
+        """Yield a line for each default."""
+        for field in dataclasses.fields(self)[1:]:
+            value = getattr(self, field.name)
+            yield field.metadata[bool(value)].format(value)
 
 
-UNDECLARED = Defaults(
-    version=None,
-    runs_if_when_raises=True,
-    adopts_existing=True,
-    records_origin=False,
-    recognizes_clones=False,
-    allows_ineffective_retain=True,
-    handler_timeout=None,
-    limits_client_requests=False,
-    lists_all_namespaces=True,
-    imports_without_mark=True,
-    requires_complete_lists=False,
-    limits_collector_wait=True,
-    overwrites_own_client=True,
-    annotated_bodies_are_dicts=True,
-    generates_doubtful_crds=True,
-    search_reads_words=True,
-    allows_unused_ignore=True,
-    schema_check_follows_schedules=False,
-)
+UNDECLARED = Defaults()
 NEWEST = Defaults(
     version="0.4",
     runs_if_when_raises=False,

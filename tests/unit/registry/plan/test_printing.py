@@ -92,13 +92,16 @@ def test_plan_prints_as_text(plan):
         defaults not declared; opkit.use_defaults("0.4") is safer
           when= raises: the handler runs
           someone else's object: usually adopted
+          a child from cluster.apply: has only an owner reference
           a clone's children: not recognized
           retain in an owned Namespace or CRD: reported
           handler timeout: none
           injected client timeout: the library's own
           cluster.list: all namespaces
           an unrecorded external ID: imported
+          an external deletion if a list is forbidden: may go ahead
           a finalizer waits for the garbage collector: 300 s
+          a list that a handler's own client writes: patch overwrites it
           typed filters and unions: dicts with attributes
           a class whose kind may be another project's: reported
           the fault search: guesses from words
