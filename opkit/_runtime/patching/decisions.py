@@ -214,7 +214,9 @@ def _after_stale_fields(progress: Progress, error: StalePatch) -> Progress:
     managed = _managed_conditions(progress, error)
     conditions = None if part.conditions is None or part.conditions.managed else part.conditions
     part = part._replace(fields=without_stale(part.fields, unresolved), conditions=conditions)
-    return _failed(progress._replace(facts=facts), StalePatch.of_fields(unresolved), part, *later, *managed)
+    return _failed(
+        progress._replace(facts=facts), StalePatch.of_fields(unresolved, error.current), part, *later, *managed
+    )
 
 
 def _managed_conditions(progress: Progress, error: Exception) -> list[Part]:

@@ -109,7 +109,7 @@ class PatchExecutor:
                     managers = {name for path in error.paths for name in managers_of(live, path_of(*path))}
             finally:
                 is_optional_request.reset(token)
-            error = StalePatch.of_repeated(error.paths, managers - {self._manager})
+            error = error.repeated(managers - {self._manager})
             error.retry_after = max(resolution.pause for resolution in facts.resolutions.values()) or None
             self.progress = self.progress._replace(errors=(*self.progress.errors[:-1], error))
         self._writer.require_read(resource, facts.received)

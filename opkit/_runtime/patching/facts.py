@@ -17,7 +17,7 @@ from opkit._core.api.patches import same
 from opkit._core.api.watch import MetadataBody
 from opkit._crd.objects import as_json
 from opkit._runtime.cache.progress import version_number
-from opkit._runtime.patching.list_edits import ListEdits, as_items
+from opkit._runtime.patching.list_edits import ListEdits, as_items, has_change
 from opkit._runtime.patching.repeated_conflicts import REMEDY, History, Resolution
 from opkit._runtime.writer.own_writes import OwnWrite, as_known, sets_field
 from opkit._runtime.writer.writer import newest_of
@@ -39,17 +39,16 @@ class StalePatch(Conflict):
     """The state of the object in which they were found."""
 
     @classmethod
-    def of_fields(cls, paths: Collection[Path], advice: str = "") -> StalePatch:
+    def of_fields(cls, paths: Collection[Path], current: Raw, advice: str = "") -> StalePatch:
         fields = ", ".join(map(dotted, paths))
         error = cls(f"another client has changed {fields} since this run read the object{advice}")
-        error.paths = paths
+        error.paths, error.current = paths, current
         return error
 
-    @classmethod
-    def of_repeated(cls, paths: Collection[Path], managers: Collection[str]) -> StalePatch:
+    def repeated(self, managers: Collection[str]) -> StalePatch:
         """Return the error for lists that conflict in every call, with the other field managers that own them."""
         names = f" (field manager {', '.join(map(repr, sorted(managers)))})" if managers else ""
-        return cls.of_fields(paths, f", as in the runs before{names}; {REMEDY}")
+        return self.of_fields(self.paths, self.current, f", as in the runs before{names}; {REMEDY}")
 
     @classmethod
     def of_version(cls) -> StalePatch:
@@ -124,18 +123,17 @@ class Facts(NamedTuple):
             return None
         if isinstance(self.received, MetadataBody):  # the rest of the patch was not based on this body
             patch = {key: value for key, value in patch.items() if key == "metadata"}
-        changed = changed_fields(patch, self.known(), current)
-        unedited = self.unedited() if changed else ()
-        stale = [
+        known = self.known()
+        changed = [
             path
             for path, value in fields_of(patch)
-            if (path in changed and path in unedited) or self.undoes_change(path, value, current)
+            if not any(_are_equal(value_at(current, path), expected) for expected in (value_at(known, path), value))
         ]
-        if not stale:
-            return None
-        error = StalePatch.of_fields(stale)
-        error.current = current
-        return error
+        outdated = set(changed).intersection(self.unedited()) if changed else ()
+        stale = [
+            path for path, value in fields_of(patch) if path in outdated or self.undoes_change(path, value, current)
+        ]
+        return StalePatch.of_fields(stale, current) if stale else None
 
     def undoes_change(self, path: Path, value: Any, current: Raw) -> bool:
         """Return whether a field of a patch replaces a list, and undoes another client's change in `current`."""
@@ -144,7 +142,7 @@ class Facts(NamedTuple):
             return False
         if value is not None and (resolution := self.resolutions.get(path)) and value is resolution.items:
             return as_items(stored) != resolution.edits.current  # it is right for one state only
-        return any(_undoes(source, stored, value) for source in self._sources(path, value))
+        return not all(has_change(source, stored, value) for source in self._sources(path, value))
 
     def _sources(self, path: Path, value: Any) -> list[Any]:
         """Return the values of a field on which the handler may have based its list, oldest first."""
@@ -178,15 +176,6 @@ class Facts(NamedTuple):
         return wanted if resolution is None or resolution.items is None else resolution.items
 
 
-def changed_fields(patch: Raw, known: Raw, current: Raw) -> list[Path]:
-    """Return the fields of a patch whose current value is neither the one that the run knew, nor the patch's."""
-    return [
-        path
-        for path, value in fields_of(patch)
-        if not any(_are_equal(value_at(current, path), expected) for expected in (value_at(known, path), value))
-    ]
-
-
 def replaces_list(path: Path, patch: Raw, current: Raw) -> bool:
     """Return whether a field of a patch sets a list, or removes one from the object `current`."""
     value = value_at(patch, path)
@@ -198,13 +187,6 @@ def without_stale(patch: Raw, paths: Collection[Path]) -> Raw:
     if any(path[0] != "status" for path in paths):
         patch = {key: value for key, value in patch.items() if key == "status"}
     return without(patch, paths)
-
-
-def _undoes(source: Any, stored: Any, wanted: Any) -> bool:
-    if _are_equal(source, stored):
-        return False
-    edits = ListEdits.of(source, stored, wanted)
-    return edits is None or not edits.undoes_nothing()
 
 
 def _may_replace_list(path: Path, value: Any) -> bool:

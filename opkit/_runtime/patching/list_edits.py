@@ -15,6 +15,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
 from opkit._core.api.body import without_nulls
+from opkit._core.api.patches import same
 
 Value = tuple[tuple[str | int, ...], str]
 """The path of a scalar inside an item, and its JSON text."""
@@ -89,7 +90,7 @@ class ListEdits:
             keys = [value for value in item.values if value in old and value in theirs]
             versions = {(old[key], item, ours[key]) for key in keys if key in ours}
             is_dropped = may_drop and keys and wanted.isdisjoint(keys)
-            if not is_dropped and not any(_has_change(*(one.value for one in three)) for three in versions):
+            if not is_dropped and not any(has_change(*(one.value for one in three)) for three in versions):
                 return False
         return True
 
@@ -130,12 +131,12 @@ class ListEdits:
         return not added.isdisjoint(values_of(difference(self.wanted, self.known))) if added else read != self.known
 
 
-def _has_change(old: Any, theirs: Any, ours: Any) -> bool:
+def has_change(old: Any, theirs: Any, ours: Any) -> bool:
     """Return whether our version of a value has the change from the old version to theirs."""
-    if _text(theirs) in (_text(old), _text(ours)):
+    if same(theirs, old) or _text(theirs) in (_text(old), _text(ours)):
         return True
     if all(isinstance(value, dict) for value in (old or {}, theirs, ours)):
-        return all(_has_change((old or {}).get(key), theirs.get(key), ours.get(key)) for key in (old or {}) | theirs)
+        return all(has_change((old or {}).get(key), theirs.get(key), ours.get(key)) for key in (old or {}) | theirs)
     edits = ListEdits.of(old, theirs, ours)
     return edits is not None and edits.undoes_nothing()
 
