@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Container, Mapping
-from typing import Any
 
 from opkit._apiserver.errors import bad_value, forbidden_value
 from opkit._apiserver.validation.field_errors import Found
 from opkit._apiserver.validation.volumes import VOLUME_FIELDS
 from opkit._core.api import quantities
 from opkit._core.api.body import Raw, clone
+from opkit._core.api.patch_fields import value_at
 
 _IMMUTABLE = "field is immutable"
 
@@ -57,18 +57,11 @@ def check_change(kind: str, new: Raw, old: Raw, found: Found) -> None:
     if settled:
         found[:] = [cause for cause in found if not cause.field.startswith(settled)]
     for path in _IMMUTABLE_FIELDS.get(kind, ()):
-        value = _at(new, path)
-        if value != _at(old, path):
+        value = value_at(new, path.split("."))
+        if value != value_at(old, path.split(".")):
             found.append(bad_value(path, value, _IMMUTABLE))
     if kind in _CHECKS:
         _CHECKS[kind](new, old, found)
-
-
-def _at(body: Raw, path: str) -> Any:
-    value: Any = body
-    for name in path.split("."):
-        value = value.get(name) if isinstance(value, dict) else None
-    return value
 
 
 def _immutable_data(new: Raw, old: Raw, found: Found) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from typing import Any
 
 from opkit._core.api.body import Raw
@@ -36,7 +36,7 @@ def without(patch: Raw, paths: Collection[Path]) -> Raw:
     return patch_of({path: value for path, value in fields_of(patch) if path not in paths})
 
 
-def value_at(body: Any, path: Path) -> Any:
+def value_at(body: Any, path: Iterable[str]) -> Any:
     """Return the value of a field, or `None` if it is absent."""
     for key in path:
         body = body.get(key) if isinstance(body, dict) else None

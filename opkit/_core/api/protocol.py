@@ -7,10 +7,11 @@ Define the API client interface that the runtime uses.
 
 from __future__ import annotations
 
+import contextlib
 import contextvars
 import dataclasses
 import enum
-from collections.abc import AsyncGenerator, Iterable, Mapping, Sequence
+from collections.abc import AsyncGenerator, Iterable, Iterator, Mapping, Sequence
 from typing import Literal, Protocol
 
 from opkit._core.api.body import Raw
@@ -23,6 +24,16 @@ Propagation = Literal["background", "foreground", "orphan"]
 
 is_optional_request = contextvars.ContextVar("opkit_optional_request", default=False)
 """A flag that is true during an API request that has a fallback, so that RBAC checks in tests don't require it."""
+
+
+@contextlib.contextmanager
+def optional_request(is_optional: bool = True) -> Iterator[None]:
+    """Set `is_optional_request` for the requests in a block."""
+    token = is_optional_request.set(is_optional)
+    try:
+        yield
+    finally:
+        is_optional_request.reset(token)
 
 
 class Mark(enum.Enum):

@@ -11,6 +11,7 @@ from collections.abc import Collection, Iterator, Sequence
 from typing import Any
 
 from opkit._core.api.body import Raw, finalizers, metadata
+from opkit._core.api.patch_fields import value_at
 from opkit._registry.predicates.defaults import DefaultFilter
 
 _DEFAULT_PREFIX = "kopf.zalando.org"
@@ -58,7 +59,7 @@ class KopfState:
     def state_of(self, raw: Raw) -> tuple[object, ...]:
         """Return kopf's state in an object, for comparison."""
         annotations = {key: text for key, text in _annotations(raw).items() if self._owns(key, text)}
-        return annotations, self._finalizer in finalizers(raw), [_value_at(raw, field) for field in self._fields]
+        return annotations, self._finalizer in finalizers(raw), [value_at(raw, field) for field in self._fields]
 
     def without_state(self, raw: Raw) -> Raw:
         """Return an object without kopf's state."""
@@ -86,12 +87,6 @@ def _flattened(storages: Collection[Any]) -> Iterator[Any]:
 
 def _annotations(raw: Raw) -> Raw:
     return metadata(raw).get("annotations") or {}
-
-
-def _value_at(value: Any, path: Sequence[str]) -> Any:
-    for key in path:
-        value = value.get(key) if isinstance(value, dict) else None
-    return value
 
 
 def _without(parent: Raw, path: Sequence[str]) -> Raw:

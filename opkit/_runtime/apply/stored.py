@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from opkit._core.api.body import Raw, metadata
-from opkit._core.api.protocol import ClusterApi, PatchType, is_optional_request
+from opkit._core.api.protocol import ClusterApi, PatchType, optional_request
 from opkit._core.api.resource import Resource
 from opkit._runtime.apply.request import ApplyRequest
 from opkit._runtime.writer.field_managers import with_untracked_owners
@@ -29,11 +29,8 @@ async def read_stored(server: ClusterApi, resource: Resource, body: Raw, fence: 
 
 async def get_if_allowed(server: ClusterApi, resource: Resource, body: Raw) -> Raw:
     """Get the object that a manifest names, with a request that the operator's role need not allow."""
-    token = is_optional_request.set(True)
-    try:
+    with optional_request():
         return await server.get(resource, metadata(body)["name"], metadata(body).get("namespace"))
-    finally:
-        is_optional_request.reset(token)
 
 
 async def write_managed_fields(server: ClusterApi, request: ApplyRequest, live: Raw, entries: list[Raw]) -> bool:

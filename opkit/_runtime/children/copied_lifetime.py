@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Sequence
 
 from opkit._core.api.body import Raw, finalizers, identity, metadata
 from opkit._core.api.owner_references import reference_to
-from opkit._core.api.protocol import is_optional_request
+from opkit._core.api.protocol import optional_request
 from opkit._core.api.resource import Resource
 from opkit._core.api.tool_marks import APPLY_SET_LABEL, LEFT_OUT
 from opkit._runtime.apply.stored import read_stored
@@ -120,16 +120,15 @@ def _find_witness(objects: Sequence[Raw], owner: Raw) -> Raw | None:
 
 async def _is_missing(executor: Executor, manifest: Raw, owner: Raw) -> bool:
     """Return whether the API server confirms that a manifest's namespace lacks an owner."""
-    token = is_optional_request.set(True)
     try:
-        if (kind := await _namespaced_kind(executor, owner)) is not None:
-            await executor.writer.get_live(kind, {"metadata": {**owner, "namespace": metadata(manifest)["namespace"]}})
+        with optional_request():
+            if (kind := await _namespaced_kind(executor, owner)) is not None:
+                meta = {**owner, "namespace": metadata(manifest)["namespace"]}
+                await executor.writer.get_live(kind, {"metadata": meta})
     except Forbidden:
         executor.state.reports.unchecked_reference(manifest, owner)
     except (ApiError, ValueError) as error:
         return isinstance(error, ObjectGone)
-    finally:
-        is_optional_request.reset(token)
     return False
 
 

@@ -21,7 +21,7 @@ from opkit._client.transport.retries import has_unknown_outcome
 from opkit._core.api.body import Raw, finalizers, identity, is_deleting, metadata, reference
 from opkit._core.api.marks import ANCHOR_LABEL, OWNER_LABEL
 from opkit._core.api.owner_references import reference_to, references_of
-from opkit._core.api.protocol import ClusterApi, is_optional_request
+from opkit._core.api.protocol import ClusterApi, optional_request
 from opkit._core.api.resource import Resource
 from opkit._core.config.operator_name import dns_label
 from opkit._registry.plan.parts import ANCHORS
@@ -187,14 +187,12 @@ class CrossNamespaceChildren:
     async def _list_everywhere(self, resource: Resource) -> Sequence[Raw]:
         """List the children of one kind, also in unwatched namespaces if the role allows that. Raises `ApiError`."""
         list_in = functools.partial(self._executor.writer.list_live, resource, labels=self._label_selector)
-        token = is_optional_request.set(True)
         try:
-            return await list_in(None)
+            with optional_request():
+                return await list_in(None)
         except Forbidden:
             if None in self._parent.namespaces or not (self._parent.namespaces and resource.namespaced):
                 raise
-        finally:
-            is_optional_request.reset(token)
         results = await map_concurrently(list_in, sorted(self._parent.namespaces, key=str))
         return [raw for listed in results for raw in listed]
 

@@ -15,7 +15,7 @@ from opkit._core.api.body import Raw, identity, is_deleting, metadata
 from opkit._core.api.children import annotation_of, is_kept
 from opkit._core.api.marks import KEEP_ANNOTATION, OWNER_KIND_ANNOTATION, OWNER_LABEL
 from opkit._core.api.owner_references import has_same_name, reference_to, references_of
-from opkit._core.api.protocol import ClusterApi, is_optional_request
+from opkit._core.api.protocol import ClusterApi, optional_request
 from opkit._kubemodel.field_sets import FieldPath, path_of
 from opkit._runtime.apply.field_record import with_record
 from opkit._runtime.apply.request import IF_ABSENT, ApplyRequest, Attempt, Planner, Uncached
@@ -132,14 +132,12 @@ class ChildPlanner(Planner):
             if is_deleting(live) and not is_deleting(handled.raw):
                 raise Conflict(f"{describe(owner)} is being deleted, so it can't adopt a child")
             return live
-        token = is_optional_request.set(True)
         try:
-            resource = await self.server.resolve(selector_of_kind(owner["apiVersion"], owner["kind"]))
-            return await self.writer.get_live(resource, owner)
+            with optional_request():
+                resource = await self.server.resolve(selector_of_kind(owner["apiVersion"], owner["kind"]))
+                return await self.writer.get_live(resource, owner)
         except Forbidden:
             return owner  # an apply must work with the patch permission alone
-        finally:
-            is_optional_request.reset(token)
 
 
 @dataclasses.dataclass(eq=False, slots=True)

@@ -13,7 +13,7 @@ from collections.abc import Callable
 
 from opkit._client.transport.retries import is_transient
 from opkit._core.api.body import Raw, finalizers, identity, is_deleting, metadata
-from opkit._core.api.protocol import Propagation, is_optional_request
+from opkit._core.api.protocol import Propagation, optional_request
 from opkit._core.api.resource import Resource
 from opkit._core.api.secret_errors import redact_marked
 from opkit._runtime.children import manifest_changes as changes
@@ -65,15 +65,13 @@ class Replacement:
 
     async def suggest(self) -> None:
         """Name `opkit.recreate` in the rejection if it would help. A failed request only omits that."""
-        token = is_optional_request.set(True)
         try:
-            live = await self.executor.get(self.resource, self.manifest)
-            if live and not self._why_kept(live, "orphan") and await self._creation_error() is None:
-                self._explain("To let cluster.sync() delete it and create it again, wrap it in opkit.recreate()")
+            with optional_request():
+                live = await self.executor.get(self.resource, self.manifest)
+                if live and not self._why_kept(live, "orphan") and await self._creation_error() is None:
+                    self._explain("To let cluster.sync() delete it and create it again, wrap it in opkit.recreate()")
         except ApiError:
             return
-        finally:
-            is_optional_request.reset(token)
 
     async def delete_old(self, propagation: Propagation, check_not_taken: Callable[[Raw], None]) -> Raw | None:
         """Return `None` once the old child is gone, or that child if it stays as it is. Raises `ApiError`."""

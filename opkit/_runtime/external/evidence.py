@@ -8,7 +8,7 @@ from typing import Any
 
 from opkit._core.api.body import Raw, identity, is_deleting, reference
 from opkit._core.api.external_records import ExternalRecord, Phase, digest_of, is_marked, stored_id, stored_record
-from opkit._core.api.protocol import is_optional_request
+from opkit._core.api.protocol import optional_request
 from opkit._core.api.resource import CRDS, Resource
 from opkit._kubemodel import field_sets
 from opkit._runtime.external import decisions, phases
@@ -195,11 +195,8 @@ class EvidenceReader:
     async def _get_optional(self, resource: Resource, name: str) -> Raw:
         """Read an object that the operator's RBAC rules need not cover."""
         caller = self._caller
-        previous = is_optional_request.set(True)
-        try:
+        with optional_request():
             return await caller.writer.cancellable(lambda: caller.state.cluster.get(resource, name))
-        finally:
-            is_optional_request.reset(previous)
 
 
 def _holders(lists: Lists, raw: Raw, digest: str) -> list[Peer]:

@@ -17,7 +17,7 @@ from collections.abc import Callable, Collection
 from typing import NamedTuple
 
 from opkit._core.api.body import Raw, identity, metadata
-from opkit._core.api.protocol import ClusterApi, EventType, Mark, WatchScope, is_optional_request
+from opkit._core.api.protocol import ClusterApi, EventType, Mark, WatchScope, optional_request
 from opkit._core.api.resource import Resource
 from opkit._core.config.switches import Switches
 from opkit._core.timing.clock import Clock
@@ -135,12 +135,9 @@ class Peers:
     async def _read_cluster(self, raw: Raw, state: Peer | None, namespaces: Collection[Scope]) -> Lists | None:
         """Read all namespaces from one list, which RBAC need not allow. Return `None` on failure."""
         earlier = self._listings.get(None)
-        token = is_optional_request.set(True)
-        try:
+        with optional_request():
             if await self._update_own(None, raw, state) is not None:
                 return None
-        finally:
-            is_optional_request.reset(token)
         listing = self._listings[None]
         if listing is not earlier:
             for namespace in namespaces:  # otherwise, its next brief 403 would continue an old outage

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from opkit._core.api.body import Raw
+from opkit._core.api.patch_fields import value_at
 from opkit._core.api.patches import merged, would_change
 from opkit._core.safe_text import escape_line
 from opkit._crd.objects import as_json
@@ -80,8 +81,8 @@ class StatusWarnings:
         result = merged(as_known(run.raw, run.own_writes), patch).get("status")
         by_field: dict[str, list[str]] = {}
         for path in _differences(before, after):
-            value = _at(result, path)
-            if value != _at(after, path) and value in (_at(before, path), _at(run.raw.get("status"), path)):
+            value, edited, *unedited = (value_at(one, path) for one in (result, after, before, run.raw.get("status")))
+            if value != edited and value in unedited:
                 by_field.setdefault(path[0], []).append(".".join(("status", *map(str, path))))
         for field, paths in by_field.items():
             self._warn(run, _DROPPED, field, ", ".join(paths[:_MAX_PATHS]), fix)
@@ -118,9 +119,3 @@ def _differences(before: Any, after: Any, path: Path = ()) -> Iterator[Path]:
             yield from _differences(before.get(key), after.get(key), (*path, key))
     elif before != after:
         yield path
-
-
-def _at(value: Any, path: Path) -> Any:
-    for key in path:
-        value = value.get(key) if isinstance(value, dict) else None
-    return value

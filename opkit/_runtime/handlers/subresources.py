@@ -7,7 +7,7 @@ import re
 from collections.abc import AsyncIterator, Awaitable, Callable
 
 from opkit._core.api.body import Raw, identity
-from opkit._core.api.protocol import is_optional_request
+from opkit._core.api.protocol import optional_request
 from opkit._core.api.resource import Resource
 from opkit._core.safe_text import safe_repr
 from opkit._runtime.children.manifests import is_eviction
@@ -91,13 +91,11 @@ async def served(resource: Resource, subresource: str, get_parent: Callable[[], 
 
 async def _exists(get: Callable[[], Awaitable[Raw]]) -> bool:
     """Return whether an object is known to exist. The operator may lack the permission to read it."""
-    token = is_optional_request.set(True)
     try:
-        await get()
+        with optional_request():
+            await get()
     except ApiError:
         return False
-    finally:
-        is_optional_request.reset(token)
     return True
 
 

@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from opkit._core.api.body import Raw, metadata, without_nulls
-from opkit._core.api.protocol import PatchType, is_optional_request
+from opkit._core.api.protocol import PatchType, optional_request
 from opkit._kubemodel.field_sets import path_of
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.cache.store import WrittenBy
@@ -102,13 +102,9 @@ class PatchExecutor:
             return
         if any(facts.resolutions[path].is_repeated for path in error.paths if path in facts.resolutions):
             managers: set[str] = set()
-            token = is_optional_request.set(True)
-            try:
-                with contextlib.suppress(ApiError):  # the cache omits `managedFields`
-                    live = await self._writer.get_live(resource, facts.received)
-                    managers = {name for path in error.paths for name in managers_of(live, path_of(*path))}
-            finally:
-                is_optional_request.reset(token)
+            with optional_request(), contextlib.suppress(ApiError):  # the cache omits `managedFields`
+                live = await self._writer.get_live(resource, facts.received)
+                managers = {name for path in error.paths for name in managers_of(live, path_of(*path))}
             error = error.repeated(managers - {self._manager})
             error.retry_after = max(resolution.pause for resolution in facts.resolutions.values()) or None
             self.progress = self.progress._replace(errors=(*self.progress.errors[:-1], error))

@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from opkit._core.api.body import metadata
 from opkit._core.api.owner_references import deleting_owner, is_deleted_by_finalizer
-from opkit._core.api.protocol import ClusterApi, is_optional_request
+from opkit._core.api.protocol import ClusterApi, optional_request
 from opkit._core.api.resource import TrackedResource
 from opkit._core.api.watch import WatchOptions
 from opkit._core.bounded_dict import BoundedDict
@@ -77,13 +77,11 @@ class ObjectUsage:
 
     async def _is_unchanged(self, user: Node) -> bool:
         """Return whether a listed referrer is unchanged on the API server."""
-        token = is_optional_request.set(True)  # a list decides instead, so RBAC need not allow this
         try:
-            live = await self._writer.get_live(user.resource, user.raw)
+            with optional_request():  # a list decides instead, so RBAC need not allow this
+                live = await self._writer.get_live(user.resource, user.raw)
         except ApiError:
             return False
-        finally:
-            is_optional_request.reset(token)
         return metadata(live).get("resourceVersion") == metadata(user.raw).get("resourceVersion")
 
     async def _find_outside_use(self, target: Node, users: Sequence[Node]) -> Use | None:

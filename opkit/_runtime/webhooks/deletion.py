@@ -15,7 +15,7 @@ from typing import Any
 from opkit._core.api.body import Raw, finalizers, is_deleting, metadata
 from opkit._core.api.marks import CLEANUPS_ANNOTATION
 from opkit._core.api.patches import same
-from opkit._core.api.protocol import ClusterApi, is_optional_request
+from opkit._core.api.protocol import ClusterApi, optional_request
 from opkit._core.api.resource import CRDS
 from opkit._kubemodel import field_sets
 from opkit._kubemodel.structure import SchemaNode
@@ -128,14 +128,12 @@ async def _with_defaults(request: Raw, before: Raw, after: Raw, cluster: Cluster
     assumed: Raw = _with_new_fields(before, after)
     if cluster is None or _is_converted(request):
         return assumed
-    token = is_optional_request.set(True)
     try:
-        async with asyncio.timeout(_TIMEOUT):
-            crd = await cluster.get(CRDS, f"{named['resource']}.{named['group']}")
+        with optional_request():
+            async with asyncio.timeout(_TIMEOUT):
+                crd = await cluster.get(CRDS, f"{named['resource']}.{named['group']}")
     except (ApiError, TimeoutError) as error:
         return before if isinstance(error, ApiError) and error.status == 404 else assumed
-    finally:
-        is_optional_request.reset(token)
     for version in crd["spec"]["versions"]:
         if version["name"] == named["version"] and (schema := version.get("schema", {}).get("openAPIV3Schema")):
             before = SchemaNode(schema, is_root=True).complete(before, [])

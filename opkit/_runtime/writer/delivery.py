@@ -15,7 +15,7 @@ from typing import Protocol
 
 from opkit._core.api.body import Raw, metadata, reference
 from opkit._core.api.patches import is_safe_to_resend, would_change
-from opkit._core.api.protocol import PatchType, is_optional_request
+from opkit._core.api.protocol import PatchType, optional_request
 from opkit._core.api.resource import Resource
 from opkit._runtime.writer.writer import ObjectGone, Writer
 from opkit.errors import Conflict, Forbidden, NotFound
@@ -63,17 +63,15 @@ class Delivery:
         raise Conflict(f"the status of {reference(response)} can't be written while its CRD is changing")
 
     async def _patch_after_404(self, patch: Raw | Sequence[Raw], type: PatchType) -> Raw:
-        token = is_optional_request.set(True)
-        try:
-            return await self._send(patch, type=type)
-        except Forbidden:
-            # A role may allow writes only to the status. The read raises `NotFound` for a deleted object.
-            if self._get is not None:
-                with contextlib.suppress(Forbidden):
-                    await self._get()
-            raise
-        finally:
-            is_optional_request.reset(token)
+        with optional_request():
+            try:
+                return await self._send(patch, type=type)
+            except Forbidden:
+                # A role may allow writes only to the status. The read raises `NotFound` for a deleted object.
+                if self._get is not None:
+                    with contextlib.suppress(Forbidden):
+                        await self._get()
+                raise
 
     async def patch_object(self, patch: Raw | Sequence[Raw], type: PatchType = "merge") -> Raw:
         """Send a patch to the object itself, and its status to a subresource that was just added."""
@@ -100,9 +98,9 @@ class Delivery:
         """Patch the status subresource, or return `None` if there is none."""
         is_discovered = bool(self._resource.verbs)  # a user can construct a `Resource` too
         is_unlisted = is_discovered and "status" not in self._resource.subresources
-        token = is_optional_request.set(is_unlisted)
         try:
-            return await self._send(status, type=type, subresource="status")
+            with optional_request(is_unlisted):
+                return await self._send(status, type=type, subresource="status")
         except NotFound:
             return None
         except Forbidden:
@@ -110,8 +108,6 @@ class Delivery:
             if is_unlisted:
                 return None
             raise
-        finally:
-            is_optional_request.reset(token)
 
 
 def _unwritten_status_fields(response: Raw, patch: Raw | Sequence[Raw]) -> list[str]:
