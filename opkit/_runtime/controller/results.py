@@ -114,13 +114,11 @@ class Results:
             remove_health_changes(patch, subject.body)
             conditions = conditions and without_changes(conditions, HEALTH_CONDITIONS)
         if patch or conditions is not None:
-            facts, is_incomplete = _facts(subject, patch)._replace(own_writes=run.own_writes), _lacks_edits(patch)
+            facts = _facts(subject, patch)._replace(own_writes=run.own_writes)
             if reads := run.own_reads:
                 facts = facts.with_reads([*reads, *(response for _, response in run.own_writes)], run.unseen_parts())
-            progress, written_by = Progress(facts, is_incomplete), (self._controller, identity(run.raw))
-            self._unsent.add(
-                UnsentPatch(subject, progress, patch, conditions, written_by, self._manager, is_incomplete)
-            )
+            written_by = (self._controller, identity(run.raw))
+            self._unsent.add(UnsentPatch(subject, Progress(facts), patch, conditions, written_by, self._manager))
 
     async def settle(self, request: Request, report: Report) -> Request | None:
         """
@@ -232,7 +230,7 @@ class Results:
             on_failure(ObjectGone.was(subject.body))
             return
         kept = self._unsent.of(subject)
-        progress = kept.progress if kept else Progress(_facts(subject, patch)._replace(live=live), _lacks_edits(patch))
+        progress = kept.progress if kept else Progress(_facts(subject, patch)._replace(live=live))
         facts, now = progress.facts, self._now()
         if kept and facts.history is None:
             facts = facts._replace(history=self._conflicts.take(subject, report.handler, now - report.duration, now))
@@ -334,12 +332,8 @@ def _is_expected(error: BaseException) -> bool:
 
 def _facts(subject: Subject, patch: dict[str, Any]) -> Facts:
     if isinstance(patch, Patch):
-        return Facts(subject.body, patch._own_writes, patch._unedited_fields)
+        return Facts(subject.body, patch._own_writes, patch._unedited_fields, is_incomplete=patch._lacks_edits)
     return Facts(subject.body)
-
-
-def _lacks_edits(patch: dict[str, Any]) -> bool:
-    return isinstance(patch, Patch) and patch._lacks_edits
 
 
 def _contradiction(patch: dict[str, Any]) -> str | None:

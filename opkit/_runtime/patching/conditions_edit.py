@@ -1,16 +1,15 @@
-"""Build the conditions to store from the stored ones, the handler's changes and opkit's own (rules 7.35 and 17.8)."""
+"""Build the conditions to store, which must not announce success if the patch has failed (rules 7.35 and 17.8)."""
 
 from __future__ import annotations
 
 import logging
 from typing import NamedTuple, Protocol
 
-from opkit._core.api import health
 from opkit._core.api.body import Raw, reference
 from opkit._core.api.conditions import Conditions, applied, stored
-from opkit._core.api.patch_fields import patch_of
+from opkit._core.api.health import ABNORMAL_IF_TRUE, OBSERVED_GENERATION, READY, observed_generation
+from opkit._core.api.patch_fields import patch_of, without
 from opkit._runtime.patching.facts import Facts, StalePatch
-from opkit._runtime.patching.partial_status import conditions_without_success
 from opkit.errors import ApiError
 
 logger = logging.getLogger("opkit.objects")
@@ -66,10 +65,31 @@ class ConditionsEdit(NamedTuple):
             wanted = applied(self.changes, wanted)
         if self.managed is not None:
             wanted = self.managed.complete(before or [], wanted, self)
-        allowed = conditions_without_success(before or [], wanted) if is_partial else wanted
+        allowed = _conditions_without_success(before or [], wanted) if is_partial else wanted
         fields: Raw = {} if allowed == before else {"conditions": allowed}
         # The generation describes all of the conditions, so it is stored only with them.
         generation = self.managed.observed_generation if self.managed is not None and allowed == wanted else None
-        if generation not in (None, health.observed_generation(current)):
-            fields[health.OBSERVED_GENERATION] = generation
+        if generation not in (None, observed_generation(current)):
+            fields[OBSERVED_GENERATION] = generation
         return fields
+
+
+def without_success(patch: Raw, known: Raw) -> Raw:
+    """Return a patch without `observedGeneration`, and without a list of conditions that announces success."""
+    withheld = [("status", OBSERVED_GENERATION)]
+    listed = stored(patch)
+    if listed is not None and _conditions_without_success(stored(known) or [], listed) != listed:
+        withheld.append(CONDITIONS)
+    return without(patch, withheld)
+
+
+def _conditions_without_success(before: list[Raw], wanted: list[Raw]) -> list[Raw]:
+    """Return the wanted conditions if they say that the object is not ready. Otherwise, change only abnormal ones."""
+    abnormal = {condition["type"]: condition for condition in wanted if _is_abnormal(condition)}
+    if READY in abnormal:
+        return wanted
+    return list(({condition["type"]: condition for condition in before} | abnormal).values())
+
+
+def _is_abnormal(condition: Raw) -> bool:
+    return (condition.get("status") == "True") == (condition["type"] in ABNORMAL_IF_TRUE)

@@ -29,9 +29,8 @@ from opkit._core.api.conditions import Conditions, stored
 from opkit._core.api.patch_fields import fields_of, patch_of, without
 from opkit._core.api.resource import Resource
 from opkit._crd.objects import as_json
-from opkit._runtime.patching.conditions_edit import CONDITIONS, ConditionsEdit, Managed
+from opkit._runtime.patching.conditions_edit import CONDITIONS, ConditionsEdit, Managed, without_success
 from opkit._runtime.patching.facts import UNSENDABLE, Facts, StalePatch, without_stale
-from opkit._runtime.patching.partial_status import without_success
 from opkit._runtime.patching.rejected_status import first_attempts, is_about_values, next_attempts
 from opkit._runtime.writer.writer import newest_of, version_of
 from opkit.errors import ApiError, NotFound
@@ -93,13 +92,16 @@ class Progress(NamedTuple):
     """Hold how far the delivery of a patch has come."""
 
     facts: Facts
-    is_partial: bool = False
-    """Whether some of the handler's edits are not stored."""
     resources: tuple[Resource, ...] = ()
     """The API versions to try, of which the first is in use."""
     parts: tuple[Part, ...] = ()
     errors: tuple[Exception, ...] = ()
     searches: int = 0
+
+    @property
+    def is_partial(self) -> bool:
+        """Return whether some of the handler's edits are not stored."""
+        return self.facts.is_incomplete or bool(self.errors)
 
     @property
     def conflict(self) -> StalePatch | None:
@@ -243,4 +245,4 @@ def _with_searches(progress: Progress, patches: list[Raw]) -> Progress:
 
 
 def _failed(progress: Progress, error: Exception, *parts: Part) -> Progress:
-    return progress._replace(is_partial=True, parts=parts, errors=(*progress.errors, error))
+    return progress._replace(parts=parts, errors=(*progress.errors, error))

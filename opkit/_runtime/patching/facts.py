@@ -67,6 +67,8 @@ class Facts(NamedTuple):
     """The states of the object in the responses that the handler got, oldest first, if it has read the object."""
     unseen_parts: Collection[str] = ()
     """The top-level fields of `received` that the handler has not been given, and so can't have built a list from."""
+    is_incomplete: bool = False
+    """Whether the patch lacks one of the handler's edits."""
     live: Raw | None = None
     """A later state than `received`, which the cache may lack."""
     version: str | None = None

@@ -65,18 +65,6 @@ class _Streak(NamedTuple):
     """The number of the last calls between which the list has not changed."""
     own_change: OwnChange | None = None
 
-    def extended(self, edits: ListEdits, received: Items, started: float, ended: float) -> _Streak:
-        """Return the streak after one more call with a conflict."""
-        streak = _Streak(self.calls + 1, ended, edits.current, edits.added)
-        if received != self.stored:
-            return streak
-        duration = max(ended - started, _SHORTEST_CALL)
-        coincidence = self.coincidence * duration / (duration + max(started - self.ended, 0.0))
-        # A handler that has only edited the last call's items would keep their timestamps.
-        varying = values_of(self.added) - values_of(edits.added)
-        is_kept = not self.added or set(self.added) & set(edits.wanted) or varying & values_of(edits.wanted)
-        return streak._replace(coincidence=coincidence, is_discarded=not is_kept, quiet_calls=self.quiet_calls + 1)
-
     @property
     def is_caused(self) -> bool:
         """Return whether the calls evidently cause the other edit."""
@@ -112,12 +100,19 @@ class History(NamedTuple):
 
     def extended(self, path: Path, edits: ListEdits, received: Items) -> _Streak:
         """Return the streak of a list that has a conflict in this call."""
-        if (earlier := self.streaks.get(path)) is None:
-            return _Streak(1, self.ended, edits.current, edits.added)
-        streak = earlier.extended(edits, received, self.started, self.ended)
-        if self.own_changes is None or not streak.is_discarded:
+        earlier = self.streaks.get(path)
+        streak = _Streak(earlier.calls + 1 if earlier else 1, self.ended, edits.current, edits.added)
+        if earlier is None or received != earlier.stored:
             return streak
-        return streak._replace(own_change=OwnChange.after_call(earlier.own_change, earlier.added, edits))
+        duration = max(self.ended - self.started, _SHORTEST_CALL)
+        coincidence = earlier.coincidence * duration / (duration + max(self.started - earlier.ended, 0.0))
+        streak = streak._replace(coincidence=coincidence, quiet_calls=earlier.quiet_calls + 1)
+        # A handler that has only edited the last call's items would keep their timestamps.
+        varying = values_of(earlier.added) - values_of(edits.added)
+        if not earlier.added or set(earlier.added) & set(edits.wanted) or varying & values_of(edits.wanted):
+            return streak
+        own = None if self.own_changes is None else OwnChange.after_call(earlier.own_change, earlier.added, edits)
+        return streak._replace(is_discarded=True, own_change=own)
 
     def resolve(self, path: Path, edits: ListEdits, received: Items) -> Resolution:
         """Decide whether the earlier calls show that another one would not end a conflict, and what to store then."""

@@ -45,8 +45,6 @@ class UnsentPatch:
     conditions: Conditions | None
     written_by: WrittenBy
     manager: str
-    is_incomplete: bool = False
-    """Whether it lacks one of the handler's edits."""
 
     def remainder(self, current: Raw) -> tuple[Raw, list[Path]]:
         """Return the part of the patch that is missing and overwrites nothing newer, and the paths that would."""
@@ -192,9 +190,9 @@ class UnsentPatches:
         missing, newer = patch.remainder(current)
         if patch.is_conflict(newer, current):
             self._on_conflict(identity(current))
-        is_partial = bool(patch.is_incomplete or newer or patch.progress.conflict)
+        is_incomplete = bool(patch.progress.facts.is_incomplete or newer or patch.progress.conflict)
         # The resource version covers a change between the read and the requests.
-        progress = Progress(Facts(current, version=version_of(current)), is_partial, (resource,))
+        progress = Progress(Facts(current, version=version_of(current), is_incomplete=is_incomplete), (resource,))
         executor = PatchExecutor(
             self._writer, plan(progress, missing), written_by=patch.written_by, manager=patch.manager
         )
