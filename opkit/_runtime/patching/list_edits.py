@@ -20,6 +20,8 @@ from opkit._core.api.patches import same
 Value = tuple[tuple[str | int, ...], str]
 """The path of a scalar inside an item, and its JSON text."""
 
+_ENCODER = json.JSONEncoder(sort_keys=True, default=repr)
+
 
 class Item(str):
     """Represent an item of a list by its JSON text, and the number of equal items before it."""
@@ -249,4 +251,4 @@ def _scalars(value: Any, path: tuple[str | int, ...]) -> Iterator[Value]:
 
 
 def _text(item: Any) -> str:
-    return json.dumps(without_nulls(item), sort_keys=True, default=repr)
+    return _ENCODER.encode(without_nulls(item))
