@@ -1,6 +1,7 @@
 """Test that a list which undoes nothing is stored, and that a conflict in every call ends without a loss."""
 
 import asyncio
+import contextlib
 import itertools
 
 import kubernetes
@@ -56,6 +57,10 @@ def named(name, **fields):
     return {"name": name, **fields}
 
 
+def grant(user, role, state):
+    return {"user": user, "role": role, "state": state}
+
+
 # The list that the handler receives, the other client's, and the handler's.
 HARMLESS = {
     "both add": (["a"], ["a", "theirs"], ["a", "theirs", "ours"]),
@@ -73,6 +78,20 @@ HARMFUL = {
     "their order is undone": (["a", "b"], ["b", "a"], ["a", "b", "ours"]),
     "their position is overwritten": ([0, 0], [1, 0], [0, 1]),
     "a removed item is edited": ([named("a", size=1)], [], [named("a", size=2)]),
+    "a revoked grant is activated": (
+        [grant("a", "admin", "active"), grant("b", "view", "active"), grant("b", "admin", "pending")],
+        [grant("a", "admin", "active"), grant("b", "view", "active")],
+        [grant("a", "admin", "active"), grant("b", "view", "active"), grant("b", "admin", "active")],
+    ),
+    "a removed string is edited": (["a", "b:1"], ["a"], ["a", "b:2"]),
+    "a removed inner item is edited": ([named("a", args=[1, 2])], [named("a", args=[1])], [named("a", args=[1, 3])]),
+    "both change an item, and they remove another": (["a:1", "b:1"], ["a:2"], ["a:2", "b:2"]),
+    "a moved item is edited": (["a", "b", named("c")], [named("c"), "a", "b"], ["a", "b", named("c", id=3)]),
+    "swapped items are renumbered": (
+        [named("a", rank=1), named("b", rank=0)],
+        [named("b", rank=0), named("a", rank=1)],
+        [named("a", rank=0), named("b", rank=1)],
+    ),
     "their new value is missing": ([named("a", image=1)], [named("a", image=2)], [named("a", image=1, env=1)]),
     "their new field is missing": ([named("a")], [named("a", image=2)], [named("a", env=1), named("b", image=2)]),
     "their removed field returns": (
@@ -260,6 +279,64 @@ def test_an_edit_joins_a_list_with_a_heartbeat(event_injector, registry, any_def
     assert len(warnings(caplog)) == 1
 
 
+def beating(items, beat):
+    return [{**item, "beat": beat} if "beat" in item else item for item in items]
+
+
+PROXY, CACHE, AUTH, LOG = named("proxy", beat=0), named("cache", beat=0), named("auth"), named("log")
+
+# The stored list, and the names in the handler's order.
+ORDERS = {
+    "inserted before": ([PROXY], ["auth", "proxy"]),
+    "inserted between two": ([PROXY, CACHE], ["proxy", "auth", "cache"]),
+    "moved before": ([PROXY, AUTH], ["auth", "proxy"]),
+    "moved to the end": ([AUTH, PROXY, CACHE], ["proxy", "cache", "auth"]),
+    "two with heartbeats swapped": ([PROXY, CACHE], ["cache", "proxy"]),
+    "two others swapped": ([PROXY, AUTH, LOG], ["proxy", "log", "auth"]),
+}
+
+
+@pytest.mark.parametrize("case", ORDERS)
+def test_a_combined_list_has_the_handlers_order(webapps, case):
+    stored, order = ORDERS[case]
+
+    async def reconcile(status, patch, conditions):
+        await asyncio.sleep(10)
+        items = {item["name"]: item for item in status["chain"]}
+        patch.status["chain"] = [items.get(name, named(name)) for name in order]
+        conditions.set("Ready", True, "Ordered")
+
+    op = webapps(reconcile, health=True)
+    shop = op.add("webapps", "shop", status={"chain": stored})
+    for beat in range(1, 15):
+        op.advance(7.01)
+        op.modify_status(shop, {"chain": beating(op.get(shop).status["chain"], beat)})
+    chain = op.get(shop).status["chain"]
+    assert [item["name"] for item in chain] == order
+    assert [call.outcome for call in op.calls()] == ["failure"] * 4 + ["success"]
+
+
+def test_a_loop_with_the_resource_version_needs_one_call(event_injector, registry):
+    async def set_ready(name, cluster):
+        while True:
+            app = await cluster.get(APPS, name)
+            await asyncio.sleep(1)  # so that some patches meet a beat
+            status = {"conditions": [READY, *others(app.status, "Ready")]}
+            change = {"metadata": {"resourceVersion": app.metadata["resourceVersion"]}, "status": status}
+            with contextlib.suppress(opkit.Conflict):
+                return await cluster.patch_status(APPS, name, None, change)
+
+    @opkit.reconcile(APPS, registry=registry)
+    async def reconcile(name, cluster):
+        await asyncio.sleep(15)
+        await set_ready(name, cluster)
+
+    op = event_injector(registry)
+    app = op.add(APPS, "shop")
+    beat_for(op, app, 20, every=1.3)
+    assert (types(op, app), len(op.calls())) == (["Ready", "Agent"], 1)
+
+
 def test_a_rejected_field_does_not_bring_back_the_handlers_own_list(webapps):
     async def reconcile(status, patch):
         await asyncio.sleep(15)
@@ -287,6 +364,7 @@ def test_a_new_item_never_joins_a_list_that_others_extend(webapps, any_defaults)
         op.modify_status(shop, {"ports": [*ports, {"port": len(ports)}]})
         op.advance(10.01)
     assert "cluster.get" in str(op.calls()[5].error)
+    assert "docs/guides/handlers.md#sharing-an-object" in str(op.calls()[5].error)
     op.advance(600)
     assert [item["port"] for item in op.get(shop).status["ports"]] == list(range(61))
 
