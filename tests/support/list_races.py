@@ -1,4 +1,4 @@
-"""Generate two concurrent edits of a list whose items have an identity that opkit can't see, and their lawful results."""
+"""Generate two edits of a list whose items have an identity that opkit can't see, and check their result."""
 
 import dataclasses
 import itertools

@@ -187,25 +187,28 @@ class Results:
         errors: list[Exception] = []
         await self._send(report, errors.append)
         conflict = None if kept is None or self._unsent.follows_another(kept) else kept.progress.conflict
-        if kept and conflict and await self._gives_up(kept, report.handler, has_written=has_written):
-            if report.outcome is Outcome.SUCCESS and self._events is not None:
-                message, action = f"{report.handler} gives up its patch: {conflict}", event_action_of(report.handler)
-                self._events.post(kept.subject.body, "PatchDropped", message, "Warning", action=action, is_ours=True)
-            conflict = None
-        if conflict is not None and report.outcome is Outcome.SUCCESS:
+        gives_up = kept and conflict and await self._gives_up(kept, report.handler, has_written=has_written)
+        if kept is None or conflict is None or report.outcome is not Outcome.SUCCESS:
+            for error in errors:
+                self.warn(report, "The patch of %s failed: %s", report.handler, error)
+        elif not gives_up:
             report.fail(f"the patch failed: {conflict}", conflict)
-        elif errors:
-            self.warn(report, "The patch of %s failed: %s", report.handler, errors[0])
+        else:
+            message = f"The patch of {report.handler} failed, and is given up: {conflict}"
+            self.warn(report, "%s", message)
+            if self._events is not None:
+                action = event_action_of(report.handler)
+                self._events.post(kept.subject.body, "PatchDropped", message, "Warning", action=action, is_ours=True)
         self._unsent.release(report.subject)
 
     async def _gives_up(self, kept: UnsentPatch, handler: str, *, has_written: bool) -> bool:
         """Count the conflict of a finalizer's patch, and return whether its finalizer is removed without that patch."""
         subject, facts, current = kept.subject, kept.progress.facts, kept.subject.body
+        if has_written and facts.version is not None:
+            return True  # a handler's own write outdates the resource version that it has received, in every call
         if not is_deleting(current):
             with contextlib.suppress(ApiError):  # the next call then sees a change
                 current = await self._writer.get_or_list(subject.resource, current)
-        elif has_written and facts.version is not None:
-            return True  # a handler's own write outdates the resource version that it has received, in every call
         paths = [path for error in kept.progress.errors if isinstance(error, StalePatch) for path in error.paths]
         return facts.history is not None and self._conflicts.abandons(subject, handler, facts.history, paths, current)
 

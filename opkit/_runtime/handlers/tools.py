@@ -85,7 +85,9 @@ class HandlerTools:
         """Warn once of each finalizer that a finished call removes with a patch, unless it is that finalizer's call."""
         if not self._finalizers.declared:
             return
-        left = finalizers(as_known(run.raw, [write for write in run.own_writes if not isinstance(write[0], list)]))
+        # `cluster.detach_finalizer` names the one that it removes on purpose.
+        named = [step.get("value") for sent, _ in run.own_writes if isinstance(sent, list) for step in sent]
+        left = [*finalizers(as_known(run.raw, run.own_writes)), *named]
         if "patch" in run.received and isinstance(meta := run.patch.get("metadata"), dict):
             left = meta.get("finalizers", left) or []
         for one in self._finalizers.of(run.raw) if isinstance(left, list | tuple) else ():

@@ -68,33 +68,59 @@ class ListEdits:
         """Return the items that the other client has removed, and the old versions of those that it has changed."""
         return difference(self.known, self.current)
 
+    @functools.cached_property
+    def _missing(self) -> dict[Item, set[Value]]:
+        """Return their items that the handler's list lacks, each with the values that identify it as a changed one."""
+        old, theirs, ours = map(_by_unique_value, (self.removed, self.current, difference(self.wanted, self.current)))
+        missing = {}
+        for item in difference(self.added, self.wanted):
+            # The handler may have edited a changed item further. Two new ones, however, can be alike by chance.
+            keys = {value for value in item.values if value in old and value in theirs}
+            versions = {(old[key], ours[key]) for key in keys if key in ours}
+            if not any(has_change(before.value, item.value, after.value) for before, after in versions):
+                missing[item] = keys
+        return missing
+
     def undoes_nothing(self) -> bool:
         """Return whether the handler's list has all of the other client's changes."""
-        return self._has_their_items() and self._keeps_order()
+        return self._restores_nothing() and not self._missing and self._keeps_order()
 
     def follows_current(self) -> bool:
         """Return whether the handler's list shows that it was built from `current`, which the handler has read."""
-        return self._has_their_items(was_read=True) and (self._keeps_order() or self._shows_their_edit())
+        if not (self._restores_nothing() and self._keeps_order()):
+            return False
+        # It may drop an item that was changed in place.
+        wanted = values_of(self.wanted)
+        is_dropped = all(keys and wanted.isdisjoint(keys) for keys in self._missing.values())
+        return not self._missing or (is_dropped and _moves_nothing(self.known, self.current))
 
-    def _has_their_items(self, *, was_read: bool = False) -> bool:
-        """Return whether the handler's list has what they have added or changed, and nothing that they have removed."""
+    def on_likely_source(self) -> ListEdits | None:
+        """Return the edits since a later list from which the handler's was built, unless they are alike by chance."""
+        known, wanted = values_of(self.known), values_of(self.wanted)
+
+        def is_explained(item: Item, keys: set[Value]) -> bool:
+            new = item.values - known
+            if self.reads:
+                return wanted.isdisjoint(keys) or bool(new and new <= wanted)
+            return bool(new) and item.values <= wanted  # it may have read the list with its own client
+
+        for source in reversed(self.reads or [self.current]):
+            edits = ListEdits(self.known, source, self.wanted)
+            is_complete = all(keys and is_explained(item, keys) for item, keys in edits._missing.items())
+            # With its own client, it may have read their item before they moved another.
+            has_items = edits.added and (self.reads or not _is_reordered(self.known, source))
+            if is_complete and edits._restores_nothing() and (has_items or edits._has_their_moves()):
+                return ListEdits(source, self.current, self.wanted)
+        return None
+
+    def _restores_nothing(self) -> bool:
+        """Return whether the handler's list has no version of an item that they have removed."""
         unstored = difference(self.wanted, self.current)
         if not set(self.removed).isdisjoint(unstored) or not self._keeps_positions(self.current, self.wanted):
             return False
-        # Our edit of an item that they have removed looks just like a new item.
+        # Our edit of such an item looks just like a new item.
         outdated = values_of(self.removed) - values_of(self.added)
-        if unstored and (len(self.removed) > len(self.added) or outdated & values_of(unstored)):
-            return False
-        old, theirs, ours = map(_by_unique_value, (self.removed, self.current, unstored))
-        may_drop, wanted = was_read and _moves_nothing(self.known, self.current), values_of(self.wanted)
-        for item in difference(self.added, self.wanted):
-            # A changed item may be edited further, or dropped after a read. Two new ones can be alike by chance.
-            keys = [value for value in item.values if value in old and value in theirs]
-            versions = {(old[key], item, ours[key]) for key in keys if key in ours}
-            is_dropped = may_drop and keys and wanted.isdisjoint(keys)
-            if not is_dropped and not any(has_change(*(one.value for one in three)) for three in versions):
-                return False
-        return True
+        return not unstored or (len(self.removed) <= len(self.added) and outdated.isdisjoint(values_of(unstored)))
 
     def _keeps_positions(self, first: Items, second: Items) -> bool:
         """Return whether one list only adds to the other, if some items are equal. Then positions have a meaning."""
@@ -104,21 +130,20 @@ class ListEdits:
 
     def _keeps_order(self) -> bool:
         """Return whether it is certain that they have moved nothing, or that the handler's list has their order."""
-        is_plain = len(difference(self.current, self.wanted)) <= 1
+        is_plain = min(len(difference(self.current, self.wanted)), len(difference(self.wanted, self.current))) <= 1
         return _moves_nothing(self.known, self.current) or (is_plain and _moves_nothing(self.current, self.wanted))
 
-    def _shows_their_edit(self) -> bool:
-        """Return whether a list that has their items could have got them, or their order, only by chance."""
-        if _is_reordered(self.known, self.current):
-            return _is_reordered(self.known, self.wanted) and not _is_reordered(self.current, self.wanted)
-        return bool(self.added) and not _moves_nothing(self.known, self.wanted)
+    def _has_their_moves(self) -> bool:
+        """Return whether the handler's list has the new order. Its changed items count by a value that is unique."""
+        stored = _by_unique_value(self.current)
+        versions = ([stored[value] for value in item.values if value in stored] or [item] for item in self.wanted)
+        order = [min(items) for items in versions]
+        return _is_reordered(self.known, order) and not _is_reordered(self.current, order)
 
     def combined(self) -> list[Any] | None:
         """Return the list with both edits, or `None` if they may concern the same item, or both move items."""
         if any(self._may_be_based_on(read) for read in self.reads):
             return None  # some of the handler's edit may be theirs
-        if not self.reads and self._has_their_items() and self._shows_their_edit():
-            return [item.value for item in self.wanted]  # it has read the list with its own client
         for edited, other in ((self.wanted, self.current), (self.current, self.wanted)):
             result = _replayed(self.known, edited, other)
             if result is not None and all(self._keeps_positions(items, result) for items in (edited, other)):
@@ -129,8 +154,9 @@ class ListEdits:
         has_old_order = _is_reordered(read, self.wanted) and not _is_reordered(self.known, self.wanted)
         if has_old_order or not set(difference(self.known, read)).isdisjoint(self.wanted):
             return False
-        added = values_of(difference(read, self.known))
-        return not added.isdisjoint(values_of(difference(self.wanted, self.known))) if added else read != self.known
+        added = difference(read, self.known)
+        novel = values_of(added) - values_of(self.known) or values_of(added)
+        return bool(novel & values_of(difference(self.wanted, self.known))) if added else read != self.known
 
 
 def has_change(old: Any, theirs: Any, ours: Any) -> bool:
@@ -152,7 +178,7 @@ def _replayed(known: Items, edited: Items, other: Items) -> list[Item] | None:
     inserted: dict[int, list[Item]] = collections.defaultdict(list)
     for before, old, new, after in _changes(known, edited):
         at = [places[item] for item in old if item in places]
-        if len(at) < len(old):
+        if len(at) < len(old) or not places.keys().isdisjoint(new):
             return None
         if old and at == list(range(at[0], at[0] + len(old))):
             inserted[at[0]] += new
@@ -169,8 +195,7 @@ def _replayed(known: Items, edited: Items, other: Items) -> list[Item] | None:
             return None
     removed, result = set(difference(known, edited)), []
     for place in range(len(other) + 1):
-        result += [item for item in inserted.get(place, ()) if item not in places]
-        result += [item for item in other[place : place + 1] if item not in removed]
+        result += [*inserted.get(place, ()), *(item for item in other[place : place + 1] if item not in removed)]
     return result
 
 

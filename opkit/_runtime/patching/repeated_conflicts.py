@@ -41,11 +41,12 @@ _VERSION = ("metadata", "resourceVersion")
 _MAX_OBJECTS = 10_000
 
 REMEDY = (
-    "if that is the handler's own client, use `cluster` or an injected client instead; otherwise, repeat `cluster.get` "
-    "and a patch with its resource version, as in opkit's docs/guides/handlers.md#sharing-an-object"
+    "if the handler writes that list with its own client, use `cluster` or an injected client instead; otherwise, use "
+    "the loop of `cluster.get` and a patch with the resource version from opkit's manual: "
+    "docs/guides/handlers.md#sharing-an-object"
 )
 
-_COMBINED = f"so opkit applies the handler's edit to the stored list. Another client writes that list: {REMEDY}."
+_COMBINED = f"so opkit combines both edits, which keeps no rule across items. To avoid that: {REMEDY}"
 
 
 class _Streak(NamedTuple):
@@ -64,6 +65,8 @@ class _Streak(NamedTuple):
     quiet_calls: int = 1
     """The number of the last calls between which the list has not changed."""
     own_change: OwnChange | None = None
+    has_followed: bool = False
+    """Whether one of the calls has seemed to build its list from a later one than it received."""
 
     @property
     def is_caused(self) -> bool:
@@ -117,6 +120,12 @@ class History(NamedTuple):
     def resolve(self, path: Path, edits: ListEdits, received: Items) -> Resolution:
         """Decide whether the earlier calls show that another one would not end a conflict, and what to store then."""
         streak, wanted = self.extended(path, edits, received), [item.value for item in edits.wanted]
+        likely, has_followed = edits.on_likely_source(), path in self.streaks and self.streaks[path].has_followed
+        streak = streak._replace(has_followed=has_followed or likely is not None)
+        if likely is not None and has_followed:  # the second time is no chance
+            edits = likely
+            if edits.known == edits.current:
+                return Resolution(edits, streak, wanted)
         if (learned := (self.own_changes or {}).get(path)) is not None and learned.covers(edits):
             return Resolution(edits, streak, wanted)
         suspected = streak.own_change if streak.own_change and streak.own_change.covers(edits) else None

@@ -138,8 +138,12 @@ async def patch_at_once(name, cluster):
     await cluster.patch("webapps", name, None, {"metadata": {"finalizers": ["example.org/theirs"]}})
 
 
+async def patch_as_json(name, cluster):
+    await cluster.patch("webapps", name, None, [{"op": "remove", "path": "/metadata/finalizers"}], "json")
+
+
 @pytest.mark.rule("8.19")
-@pytest.mark.parametrize("reconcile", [assign_nothing, remove_the_list, patch_at_once])
+@pytest.mark.parametrize("reconcile", [assign_nothing, remove_the_list, patch_at_once, patch_as_json])
 def test_a_patch_that_removes_our_finalizer_gets_one_warning(webapps, caplog, reconcile):
     async def cleanup():
         pass

@@ -316,6 +316,81 @@ def test_a_combined_list_has_the_handlers_order(webapps, case):
     assert [call.outcome for call in op.calls()] == ["failure"] * 4 + ["success"]
 
 
+def append_again(items, beat):
+    return [*items[1:], {**items[0], "beat": beat}]
+
+
+def rotate(items, beat):
+    return [*items[1:], items[0]]
+
+
+def add_event(items, beat):
+    return [{**items[0], "events": [*items[0].get("events", []), {"id": beat}]}, *items[1:]]
+
+
+def drop_odd(items):
+    return [item for item in items if int(item["name"][1:]) % 2 == 0]
+
+
+def approve_all(items):
+    return [{**item, "approved": True} for item in items]
+
+
+def replace_ours(items):
+    return [*(item for item in items if item["name"] != "n5"), named("ours")]
+
+
+def acknowledge(items):
+    return [{**items[0], "events": approve_all(items[0].get("events", []))}, *items[1:]]
+
+
+@pytest.mark.parametrize(
+    ("theirs", "ours", "client"),
+    [
+        (append_again, drop_odd, "cluster"),
+        (rotate, approve_all, "cluster"),
+        (add_event, acknowledge, "cluster"),
+        (add_event, acknowledge, "own"),
+        (append_again, replace_ours, "own"),
+        (rotate, approve_all, "own"),
+    ],
+)
+def test_a_list_from_a_last_read_is_stored_beside_an_endless_writer(event_injector, registry, theirs, ours, client):
+    stored = [named(f"n{number}", beat=0) for number in range(6)]
+
+    @opkit.reconcile(APPS, registry=registry)
+    async def reconcile(body, cluster, patch):
+        await asyncio.sleep(5)
+        patch.status["items"] = ours(
+            (await cluster.get(APPS, body.name)).status["items"] if client == "cluster" else stored
+        )
+
+    op = event_injector(registry)
+    app = op.add(APPS, "shop", status={"items": stored})
+    for beat in range(1, 9):
+        op.advance(2.3)
+        if any(call.outcome == "success" for call in op.calls()):
+            break
+        stored = theirs(stored, beat)
+        op.modify_status(app, {"items": stored})
+    assert op.get(app).status["items"] == ours(stored)
+
+
+def test_an_unrelated_read_does_not_prevent_combining(webapps):
+    async def reconcile(name, status, cluster, patch):
+        await asyncio.sleep(15)
+        await cluster.get("webapps", name)
+        patch.status["jobs"] = [named("v2", state="ok"), *status["jobs"][1:]]
+
+    op = webapps(reconcile)
+    shop = op.add("webapps", "shop", status={"jobs": [named("v1", state="ok")]})
+    theirs = [named(f"theirs-{number}", state="ok") for number in range(10)]
+    for job in theirs:
+        op.modify_status(shop, {"jobs": [*op.get(shop).status["jobs"], job]})
+        op.advance(10.01)
+    assert op.get(shop).status["jobs"] == [named("v2", state="ok"), *theirs]
+
+
 def test_a_loop_with_the_resource_version_needs_one_call(event_injector, registry):
     async def set_ready(name, cluster):
         while True:
