@@ -54,7 +54,7 @@ _LIBRARIES = ("opkit", "kopf", "aiohttp", "uvloop")
     "--baseline",
     "revision",
     metavar="REV",
-    help="Add opkit at this git revision as a peer in steady, steady-scale and samples.",
+    help="Add opkit at this git revision as a peer in work, steady, steady-scale and samples.",
 )
 @click.option(
     "--json", "file", type=click.Path(dir_okay=False, path_type=Path), help="Also write the results to this file."

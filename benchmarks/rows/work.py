@@ -42,9 +42,12 @@ async def measure(options: Options) -> Row:
     row = Row("work", f"{objects:,} objects, each with a ConfigMap and a status to write", _GOALS)
     with tempfile.TemporaryDirectory(prefix="opkit-benchmarks-") as folder:
         commands = await commands_of(options.chosen(*OPERATORS[1:]), Path(folder), row)
+        commands |= options.revisions(commands["opkit"])
+        peers = list(commands)
         for _ in range(options.size(2, 3, options.rounds)):
-            for peer, command in commands.items():
-                await _measure_one(options, row, peer, command, objects)
+            for peer in peers:
+                await _measure_one(options, row, peer, commands[peer], objects)
+            peers.append(peers.pop(0))
     return row
 
 
