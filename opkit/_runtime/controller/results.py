@@ -9,7 +9,7 @@ import contextlib
 import functools
 import logging
 import random
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from opkit._core.api.body import Raw, identity, is_deleting
@@ -32,6 +32,7 @@ from opkit._runtime.recorder.failure_events import FailureEvents
 from opkit._runtime.recorder.recorder import EventRecorder, event_action_of
 from opkit._runtime.scheduling.retry_policy import RetryPolicy, is_free_retry
 from opkit._runtime.scheduling.throttle import Throttle
+from opkit._runtime.writer.own_writes import OwnWrite
 from opkit._runtime.writer.writer import ObjectGone, Writer
 from opkit._workqueue.requests import Request
 from opkit.errors import (
@@ -114,7 +115,7 @@ class Results:
             remove_health_changes(patch, subject.body)
             conditions = conditions and without_changes(conditions, HEALTH_CONDITIONS)
         if patch or conditions is not None:
-            facts = _facts(subject, patch)._replace(own_writes=run.own_writes)
+            facts = _facts(subject, patch, run.own_writes)
             if reads := run.own_reads:
                 facts = facts.with_reads([*reads, *(response for _, response in run.own_writes)], run.unseen_parts())
             written_by = (self._controller, identity(run.raw))
@@ -233,13 +234,14 @@ class Results:
             on_failure(ObjectGone.was(subject.body))
             return
         kept = self._unsent.of(subject)
-        progress = kept.progress if kept else Progress(_facts(subject, patch)._replace(live=live))
-        facts, now = progress.facts, self._now()
+        facts, now = kept.progress.facts if kept else _facts(subject, patch, live=live), self._now()
         if kept and facts.history is None:
             facts = facts._replace(history=self._conflicts.take(subject, report.handler, now - report.duration, now))
         resources = (served,) if subject.resource == served else (subject.resource, served)
         changes = managed.allowed(changes) if managed else changes
-        progress = plan(progress._replace(facts=facts, resources=resources), patch, changes, managed)
+        progress = plan(
+            Progress(facts, resources, errors=kept.progress.errors if kept else ()), patch, changes, managed
+        )
         written_by = (self._controller, identity(subject.body))
         executor = PatchExecutor(self._writer, progress, written_by=written_by, manager=self._manager)
         try:
@@ -333,10 +335,10 @@ def _is_expected(error: BaseException) -> bool:
     return is_temporary(error) or is_permanent(error) or isinstance(error, ApiError)
 
 
-def _facts(subject: Subject, patch: dict[str, Any]) -> Facts:
-    if isinstance(patch, Patch):
-        return Facts(subject.body, patch._own_writes, patch._unedited_fields, is_incomplete=patch._lacks_edits)
-    return Facts(subject.body)
+def _facts(subject: Subject, patch: dict[str, Any], writes: Sequence[OwnWrite] = (), live: Raw | None = None) -> Facts:
+    if not isinstance(patch, Patch):
+        return Facts(subject.body, writes, live=live)
+    return Facts(subject.body, patch._own_writes, patch._unedited_fields, is_incomplete=patch._lacks_edits, live=live)
 
 
 def _contradiction(patch: dict[str, Any]) -> str | None:

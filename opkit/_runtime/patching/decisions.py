@@ -22,6 +22,7 @@ from __future__ import annotations
 
 import contextlib
 import enum
+from collections.abc import Callable
 from typing import NamedTuple
 
 from opkit._core.api.body import Raw
@@ -111,7 +112,6 @@ class Progress(NamedTuple):
 
 def plan(progress: Progress, patch: Raw, changes: Conditions | None = None, managed: Managed | None = None) -> Progress:
     """Return the progress with the parts of a handler's patch, its changes of the conditions, and opkit's own."""
-    progress = progress._replace(parts=())
     if managed is None:
         return _with_parts(progress, patch, None if changes is None else ConditionsEdit(changes))
     rest, status, listed = dict(patch), patch.get("status"), None
@@ -131,12 +131,14 @@ def _with_parts(progress: Progress, patch: Raw, conditions: ConditionsEdit | Non
         return progress._replace(parts=(*progress.parts, Part(Role.FIRST, {}, conditions, step=error)))
     is_apart = "status" in rest and (conditions is not None or "status" in progress.resources[0].subresources)
     status = {"status": rest.pop("status")} if is_apart else {}
-    parts = (Part(Role.FIRST, rest), Part(Role.FIRST, status, conditions))
-    return progress._replace(facts=facts, parts=(*progress.parts, *(p for p in parts if p.fields or p.conditions)))
+    parts = (*progress.parts, Part(Role.FIRST, rest)) if rest else progress.parts
+    if status or conditions is not None:
+        parts += (Part(Role.FIRST, status, conditions),)
+    return Progress(facts, progress.resources, parts, progress.errors)
 
 
-def next_step(progress: Progress, newest: Raw) -> Step:
-    """Return the next step for the first part. `newest` is the last known state of the object."""
+def next_step(progress: Progress, newest: Callable[[], Raw]) -> Step:
+    """Return the next step for the first part. `newest` returns the last known state of the object."""
     facts, part = progress.facts, progress.parts[0]
     if part.step is not None:
         return part.step
@@ -146,9 +148,9 @@ def next_step(progress: Progress, newest: Raw) -> Step:
     version = None if part.role is Role.ERROR else facts.version
     if (conditions := part.conditions) is not None:
         # A merge patch replaces the whole list, including other controllers' conditions.
-        if part.read is None and (conditions.needs_read or version not in (None, version_of(newest))):
+        current = part.read or newest()
+        if part.read is None and (conditions.needs_read or version not in (None, version_of(current))):
             return Read()
-        current = part.read or newest
         if (stale := conditions.stale_list(facts, current)) is not None:
             return stale
         if changes := conditions.status_fields(facts, current, is_partial=progress.is_partial):
@@ -161,7 +163,7 @@ def next_step(progress: Progress, newest: Raw) -> Step:
     return (progress.conflict if version is not None else None) or Send(fields)
 
 
-def after_success(progress: Progress, step: Step, response: Raw | None, newest: Raw) -> Progress:
+def after_success(progress: Progress, step: Step, response: Raw | None, newest: Callable[[], Raw]) -> Progress:
     """Return the progress after a step has succeeded."""
     part, later = progress.parts[0], progress.parts[1:]
     if isinstance(step, Read):
@@ -170,7 +172,7 @@ def after_success(progress: Progress, step: Step, response: Raw | None, newest: 
         return progress._replace(parts=later)
     status = without_success({"status": part.fields["status"]}, progress.facts.known())
     rejection = part.rejection if status == part.fields else None  # it may be about something that is left out now
-    return _with_searches(progress._replace(parts=later, searches=0), first_attempts(status, newest, rejection))
+    return _with_searches(progress._replace(parts=later, searches=0), first_attempts(status, newest(), rejection))
 
 
 def after_error(progress: Progress, step: Step, error: Exception) -> Progress:

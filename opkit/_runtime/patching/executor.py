@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
 
 from opkit._core.api.body import Raw, metadata, without_nulls
@@ -37,12 +37,12 @@ class PatchExecutor:
         while self.progress.parts:
             before, step = self.progress, None
             try:
-                step = next_step(before, self._newest())
+                step = next_step(before, self._newest)
                 response = await self._perform(step)
             except (ApiError, *UNSENDABLE) as error:
                 self.progress = after_error(self.progress, step, error)
             else:
-                self.progress = after_success(self.progress, step, response, self._newest())
+                self.progress = after_success(self.progress, step, response, self._newest)
             if len(self.progress.errors) > len(before.errors):
                 await self._note_failure(before.parts[0], self.progress.errors[-1])
             parts, errors = self.progress.parts, self.progress.errors
@@ -52,19 +52,19 @@ class PatchExecutor:
 
     async def _perform(self, step: Step) -> Raw | None:
         resource = self.progress.resources[0]
-        match step:
-            case Exception():
-                raise step
-            case Read(rejection=None):
-                return await self._writer.get_or_list(resource, self._newest())
-            case Read(rejection=ApiError() as rejection):
-                return await self._writer.read_after_rejection(rejection, resource, self._newest())
-            case Send(fields, based_on):
-                # The version identifies the object, and a conflict must not resend the same conditions.
-                patch = fields if based_on is None else _with_version(fields, version_of(based_on))
-                delivery = Delivery(self._writer, resource, self._request if based_on is None else self._patch)
-                send = delivery.patch_status if fields.keys() == {"status"} else delivery.patch_object
-                self.dropped += _missing(await send(patch), fields)
+        if isinstance(step, Send):
+            fields, based_on = step
+            # The version identifies the object, and a conflict must not resend the same conditions.
+            patch = fields if based_on is None else _with_version(fields, version_of(based_on))
+            delivery = Delivery(self._writer, resource, self._request if based_on is None else self._patch)
+            send = delivery.patch_status if fields.keys() == {"status"} else delivery.patch_object
+            self.dropped += _missing(await send(patch), fields)
+        elif isinstance(step, Read) and step.rejection is not None:
+            return await self._writer.read_after_rejection(step.rejection, resource, self._newest())
+        elif isinstance(step, Read):
+            return await self._writer.get_or_list(resource, self._newest())
+        elif step is not None:
+            raise step
         return None
 
     async def _request(
@@ -88,10 +88,10 @@ class PatchExecutor:
         self.progress = self.progress._replace(facts=facts.after_write(patch, response))
         return response
 
-    async def _patch(self, patch: Raw | Sequence[Raw], **options: Any) -> Raw:
+    def _patch(self, patch: Raw | Sequence[Raw], **options: Any) -> Awaitable[Raw]:
         meta = metadata(self.progress.facts.received)
         target = (self.progress.resources[0], meta["name"], meta.get("namespace"))
-        return await self._writer.patch(*target, patch, written_by=self._written_by, manager=self._manager, **options)
+        return self._writer.patch(*target, patch, written_by=self._written_by, manager=self._manager, **options)
 
     async def _note_failure(self, part: Part, error: Exception) -> None:
         """Prepare the next call after a conflict, and explain a repeated conflict or a rejected error condition."""
@@ -119,22 +119,13 @@ def _with_version(patch: Raw, version: str | None) -> Raw:
     return {**patch, "metadata": {**metadata(patch), "resourceVersion": version}}
 
 
-def _missing(response: Raw, patch: Any, path: str = "") -> list[str]:
-    """
-    Return the field paths that a merge patch sets but the server's response lacks, which means that the server dropped
-    them.
-
-    Empty and zero values are ignored, because many kinds omit them.
-    """
-    if not isinstance(patch, dict):
-        return []
-    if not isinstance(response, dict):
-        return [path]
+def _missing(response: Raw, patch: Raw, path: str = "") -> list[str]:
+    """Return the fields of a merge patch that the response lacks. Many kinds omit empty values, which don't count."""
     found: list[str] = []
     for key, value in patch.items():
-        where = f"{path}.{key}" if path else key
-        if key in response:
-            found += _missing(response[key], value, where) if value else []
-        elif without_nulls(value):  # the server omits a map whose last key was removed
-            found.append(where)
+        if key not in response:
+            found += [f"{path}{key}"] if without_nulls(value) else []  # a map whose last key was removed is omitted
+        elif isinstance(value, dict) and value:
+            is_map = isinstance(response[key], dict)
+            found += _missing(response[key], value, f"{path}{key}.") if is_map else [f"{path}{key}"]
     return found

@@ -154,7 +154,10 @@ class UnsentPatches:
 
     def of(self, subject: Subject) -> UnsentPatch | None:
         """Return the patch of a handler call, if it is kept."""
-        return next((one for one in self._patches.get(identity(subject.body), ()) if one.subject is subject), None)
+        for patch in self._patches.get(identity(subject.body), ()):
+            if patch.subject is subject:
+                return patch
+        return None
 
     def _remove(self, patch: UnsentPatch) -> None:
         uid = identity(patch.subject.body)
