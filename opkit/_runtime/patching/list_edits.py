@@ -107,9 +107,8 @@ class ListEdits:
         for source in reversed(self.reads or [self.current]):
             edits = ListEdits(self.known, source, self.wanted)
             is_complete = all(keys and is_explained(item, keys) for item, keys in edits._missing.items())
-            # With its own client, it may have read their item before they moved another.
-            has_items = edits.added and (self.reads or not _is_reordered(self.known, source))
-            if is_complete and edits._restores_nothing() and (has_items or edits._has_their_moves()):
+            shows_their_edit = edits._has_their_moves() if _is_reordered(self.known, source) else bool(edits.added)
+            if is_complete and edits._restores_nothing() and shows_their_edit:
                 return ListEdits(source, self.current, self.wanted)
         return None
 

@@ -376,6 +376,24 @@ def test_a_list_from_a_last_read_is_stored_beside_an_endless_writer(event_inject
     assert op.get(app).status["items"] == ours(stored)
 
 
+def test_a_move_is_kept_although_both_make_the_same_change_in_two_calls(webapps):
+    async def reconcile(name, status, cluster, patch):
+        await asyncio.sleep(2)
+        await cluster.get("webapps", name)
+        pending = next((job for job in status["jobs"] if job.get("done") is False), None)
+        patch.status["jobs"] = [{**job, "done": True} if job is pending else job for job in status["jobs"]]
+
+    a, b, x, y = named("a", done=True), named("b", done=True), named("x"), named("y")
+    op = webapps(reconcile)
+    shop = op.add("webapps", "shop", status={"jobs": [x, y, named("a", done=False), named("b", done=False)]})
+    op.advance(1)
+    op.modify_status(shop, {"jobs": [y, x, a, named("b", done=False)]})
+    op.advance(2.9)
+    op.modify_status(shop, {"jobs": [x, y, a, b]})
+    op.advance(60)
+    assert op.get(shop).status["jobs"] == [x, y, a, b]
+
+
 def test_an_unrelated_read_does_not_prevent_combining(webapps):
     async def reconcile(name, status, cluster, patch):
         await asyncio.sleep(15)
