@@ -77,6 +77,8 @@ class ListEdits:
             # The handler may have edited a changed item further. Two new ones, however, can be alike by chance.
             keys = {value for value in item.values if value in old and value in theirs}
             versions = {(old[key], ours[key]) for key in keys if key in ours}
+            # An old item that shares a unique value with another stored one may have become that one.
+            versions = {pair for pair in versions if all(theirs.get(value, item) == item for value in pair[0].values)}
             if not any(has_change(before.value, item.value, after.value) for before, after in versions):
                 missing[item] = keys
         return missing

@@ -83,6 +83,11 @@ HARMFUL = {
         [grant("a", "admin", "active"), grant("b", "view", "active")],
         [grant("a", "admin", "active"), grant("b", "view", "active"), grant("b", "admin", "active")],
     ),
+    "their new item resembles the old version of another": (
+        [grant("a", "admin", "pending")],
+        [grant("a", "admin", "active"), grant("b", "admin", "pending")],
+        [grant("a", "admin", "active"), grant("b", "view", "pending")],
+    ),
     "a removed string is edited": (["a", "b:1"], ["a"], ["a", "b:2"]),
     "a removed inner item is edited": ([named("a", args=[1, 2])], [named("a", args=[1])], [named("a", args=[1, 3])]),
     "both change an item, and they remove another": (["a:1", "b:1"], ["a:2"], ["a:2", "b:2"]),
