@@ -90,8 +90,8 @@ def _stateful_set(body: _Map) -> bool:
         return _number(status, "updatedReplicas") >= wanted - partition
     if wanted and status.get("currentRevision") != status.get("updateRevision"):
         return False
-    # Equal revisions are conclusive without a count. kubectl also needs none if there is no partition field.
-    is_count_optional = status.get("updateRevision") or rolling.get("partition") is None
+    # The controller omits a count of 0, and a new set has equal revisions even if its adopted Pods are outdated.
+    is_count_optional = not status.get("updateRevision") and rolling.get("partition") is None
     return _number(status, "updatedReplicas", wanted if is_count_optional else 0) >= wanted
 
 
