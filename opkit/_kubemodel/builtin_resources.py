@@ -198,3 +198,8 @@ def _resource(group: str, plural: str, kind: str, versions: str, flags: str, sho
 
 
 BUILTIN_RESOURCES = _parse(_TABLE)
+
+
+def is_builtin(group: str, plural: str) -> bool:
+    """Return whether a resource is part of Kubernetes."""
+    return any((builtin.group, builtin.plural) == (group, plural) for builtin in BUILTIN_RESOURCES)

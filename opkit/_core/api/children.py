@@ -133,8 +133,8 @@ def recreate(manifest: object, *, propagation: Propagation = "background") -> Re
 
     The child is deleted only if the API server rejects the update as invalid, and a dry run shows that the manifest can
     be created. An unchanged manifest replaces nothing. Retained, released and create-only children, claims, volumes,
-    Namespaces and CRDs are never replaced. `propagation` decides what happens to the objects that the child owns, as in
-    `cluster.delete`. `None` is returned unchanged.
+    Namespaces and CRDs are never replaced. The child's own children, such as Pods or a database's claims, are deleted
+    too, unless `propagation` is `"orphan"`, as in `cluster.delete`. `None` is returned unchanged.
 
     ```python
     @opkit.reconcile("widgets.v1.example.com", owns=["configmaps"])

@@ -6,8 +6,9 @@ from collections.abc import Iterator
 
 from opkit._core.api.body import Raw
 from opkit._crd.objects import selector_of
+from opkit._kubemodel.builtin_resources import is_builtin
 from opkit._registry.declarations.declarations import ClassDeclaration
-from opkit._registry.plan.crds import is_builtin, selects
+from opkit._registry.plan.crds import selects
 from opkit._registry.plan.plan import Plan
 from opkit.errors import Problem
 

@@ -11,7 +11,7 @@ from opkit._core.api.resource import ResourceSelector
 from opkit._core.api.watch import Watch
 from opkit._crd import placeholders, sizes
 from opkit._crd.objects import Object
-from opkit._kubemodel.builtin_resources import BUILTIN_RESOURCES
+from opkit._kubemodel.builtin_resources import BUILTIN_RESOURCES, is_builtin
 from opkit._registry.declarations.declarations import ClassDeclaration, Declaration
 from opkit._registry.plan import options
 from opkit._registry.plan.parts import ResourcePlan
@@ -124,11 +124,6 @@ def compile_definitions(
     notes = tuple(dict.fromkeys(note for one in made for note in one.notes))
     bodies = sizes.fitted([(draft.body, draft.library_descriptions) for draft in made])
     return GeneratedCrds(tuple(bodies), notes, tuple(permissive))
-
-
-def is_builtin(group: str, plural: str) -> bool:
-    """Return whether a resource is part of Kubernetes."""
-    return any((builtin.group, builtin.plural) == (group, plural) for builtin in BUILTIN_RESOURCES)
 
 
 def _check_crd_option(plural: str, classes: Sequence[ClassDeclaration], problems: Problems) -> None:

@@ -16,6 +16,7 @@ from opkit._core.api.body import Raw, finalizers, identity, is_deleting, metadat
 from opkit._core.api.protocol import Propagation, optional_request
 from opkit._core.api.resource import Resource
 from opkit._core.api.secret_errors import redact_marked
+from opkit._kubemodel.builtin_resources import is_builtin
 from opkit._runtime.children import manifest_changes as changes
 from opkit._runtime.children import replacement_rules as rules
 from opkit._runtime.children.cross_namespace import CrossNamespaceChildren
@@ -65,11 +66,15 @@ class Replacement:
 
     async def suggest(self) -> None:
         """Name `opkit.recreate` in the rejection if it would help. A failed request only omits that."""
+        if not is_builtin(*self.resource.kind_key):
+            return  # only its operator knows what its deletion destroys
         try:
             with optional_request():
                 live = await self.executor.get(self.resource, self.manifest)
-                if live and not self._why_kept(live, "orphan") and await self._creation_error() is None:
+                if live and not self._why_refused(live, "orphan") and await self._creation_error() is None:
                     self._explain("To let cluster.sync() delete it and create it again, wrap it in opkit.recreate()")
+                    if self.resource.kind_key == ("apps", "statefulsets"):
+                        self._explain('That deletes all of its Pods at once, unless propagation is "orphan"')
         except ApiError:
             return
 
@@ -130,7 +135,7 @@ class Replacement:
 
     async def _check_evidence(self, live: Raw, propagation: Propagation) -> None:
         """Raise `ApiError` unless the child may be deleted, and its current manifest can then be created."""
-        if reason := self._why_kept(live, propagation):
+        if reason := self._why_refused(live, propagation):
             raise self._refusal(reason)
         if (error := await self._creation_error()) is not None:
             if error.status == 422 and error.message in self.rejection.message:
@@ -177,6 +182,10 @@ class Replacement:
         marks = self.ownership.marks_of(live, author.operator)
         reason = rules.why_kept(marks, self.ownership.options, author)
         return reason or rules.why_risky(self.manifest, live, propagation)
+
+    def _why_refused(self, live: Raw, propagation: Propagation) -> str | None:
+        reason = self._why_kept(live, propagation)
+        return reason or rules.why_unintended(self.resource, self.manifest, live, self.rejection)
 
     async def _creation_error(self) -> ApiError | None:
         """Return the error of a dry run, unless that is only about the name, which the server checks last."""

@@ -5,7 +5,9 @@ from __future__ import annotations
 from opkit._core.api.body import Raw, finalizers, metadata
 from opkit._core.api.children import IN_USE_INFIX
 from opkit._core.api.protocol import Propagation
-from opkit._runtime.apply.validation_causes import is_validation_error
+from opkit._core.api.resource import Resource
+from opkit._kubemodel.builtin_resources import is_builtin
+from opkit._runtime.apply.validation_causes import is_validation_error, places_of
 from opkit._runtime.children.decisions import ChildOptions, WriteAction, decide_write
 from opkit._runtime.children.marks import RETAINED, Marks, Relation
 from opkit._runtime.children.ownership import Author
@@ -59,6 +61,19 @@ def why_risky(manifest: Raw, live: Raw, propagation: Propagation) -> str | None:
     return None
 
 
+def why_unintended(resource: Resource, manifest: Raw, live: Raw, rejection: ApiError) -> str | None:
+    """Return why a replacement would do more than change an immutable field, or `None` if nothing shows that."""
+    # A custom kind's webhook may name the field only in its message.
+    if is_builtin(*resource.kind_key) and not any(places_of(rejection)):
+        return "the error names no field, so it may come from a policy that forbids this change"
+    if resource.kind_key == ("apps", "statefulsets") and _scales_claims_away(manifest, live):
+        return (
+            "its manifest omits replicas, so the new one would have 1, and whenScaled: Delete would delete the other "
+            f"claims; set replicas to {live['spec']['replicas']}, or whenScaled to Retain"
+        )
+    return None
+
+
 def binds(binding: Raw, user: Raw) -> bool:
     """Return whether a role binding applies to a user, other than as one of all authenticated users."""
     names = {("User", user.get("username"))} | {("Group", group) for group in user.get("groups") or ()}
@@ -75,8 +90,19 @@ def binds(binding: Raw, user: Raw) -> bool:
 
 def _deletes_claims(stateful_set: Raw) -> bool:
     spec = stateful_set["spec"]
-    policy = spec.get("persistentVolumeClaimRetentionPolicy") or {}
-    return bool(spec.get("volumeClaimTemplates")) and policy.get("whenDeleted") == "Delete"
+    return bool(spec.get("volumeClaimTemplates")) and _claim_policy(spec, "whenDeleted") == "Delete"
+
+
+def _scales_claims_away(manifest: Raw, live: Raw) -> bool:
+    spec = manifest.get("spec") or {}
+    is_scaled_down = spec.get("replicas") is None and live["spec"].get("replicas", 1) > 1
+    # Admission may have set the stored policy, and would set it again.
+    policy = _claim_policy(spec, "whenScaled") or _claim_policy(live["spec"], "whenScaled")
+    return is_scaled_down and bool(spec.get("volumeClaimTemplates")) and policy == "Delete"
+
+
+def _claim_policy(spec: Raw, event: str) -> str | None:
+    return (spec.get("persistentVolumeClaimRetentionPolicy") or {}).get(event)
 
 
 def _allocations(service: Raw) -> set[object]:

@@ -1,14 +1,16 @@
 """Test that a real server replaces the same children as the simulated one."""
 
+import itertools
 import json
 
 import pytest
 
 import opkit
 from tests.support.client import eventually
-from tests.support.immutable_cases import KEPT, OWNS, REPLACED, binding
+from tests.support.immutable_cases import KEPT, OWNS, REPLACED, binding, workload
 
 from .test_drift import THINGS, errors, named, path_of
+from .test_fence import POLICIES
 
 pytestmark = [pytest.mark.rule("13.34"), pytest.mark.kube_version(">=1.27")]
 
@@ -76,3 +78,26 @@ def test_the_operators_own_binding_stays(api, things, registry, running):
     with running(registry):
         assert want(things, "own", {**binding("admin"), "subjects": subjects}) == ""
         assert "applies to the operator itself" in want(things, "own", {**binding("edit"), "subjects": subjects})
+
+
+@pytest.mark.kube_version(">=1.30")  # ValidatingAdmissionPolicy
+def test_the_denial_of_a_policy_replaces_nothing(api, things, registry, running):
+    rule = {"apiGroups": ["apps"], "apiVersions": ["v1"], "operations": ["UPDATE"], "resources": ["deployments"]}
+    selector = {"matchLabels": {"kubernetes.io/metadata.name": things.namespace}}
+    policy = {
+        "matchConstraints": {"resourceRules": [rule], "namespaceSelector": selector},
+        "validations": [{"expression": "object.spec == oldObject.spec", "message": "frozen"}],
+    }
+    meta = {"name": things.namespace}
+    api.post(f"{POLICIES}ies", {"metadata": meta, "spec": policy}).ok(201)
+    binding = {"policyName": things.namespace, "validationActions": ["Deny"]}
+    api.post(f"{POLICIES}ybindings", {"metadata": meta, "spec": binding}).ok(201)
+    old = workload("Deployment", "a")
+    replicas = itertools.count(2)
+    with running(registry):
+        assert want(things, "frozen", old) == ""
+        before = uid_of(api, things, "frozen", old)
+        # The server takes a moment to load the policy.
+        error = eventually(lambda: want(things, "frozen", workload("Deployment", "a", replicas=next(replicas))), 30)
+        assert "frozen. It is not recreated, because the error names no field" in error
+        assert uid_of(api, things, "frozen", old) == before

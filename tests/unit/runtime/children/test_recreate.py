@@ -8,6 +8,7 @@ import pytest
 
 import opkit
 from tests.support.defaults import DEFAULTS
+from tests.support.drift_cases import manifest
 from tests.support.immutable_cases import KEPT, OWNS, REPLACED, binding, claim, config, database, job, workload
 
 pytestmark = pytest.mark.rule("13.34")
@@ -15,6 +16,7 @@ pytestmark = pytest.mark.rule("13.34")
 APPS = ("example.com", "v1", "apps")
 APP = ("apps", "a")
 CONFIG = ("configmaps", "web")
+ROUTES = "routes.v1.example.org"
 
 
 def ref_of(child):
@@ -34,10 +36,10 @@ class Scene:
         self.children = []
         self.pause = 0
 
-    def start(self, *children, adopt=None, **options):
+    def start(self, *children, adopt=None, owns=OWNS, **options):
         self.children = children
 
-        @opkit.reconcile(*APPS, owns=OWNS, error_condition="Ready", registry=self.registry, **options)
+        @opkit.reconcile(*APPS, owns=owns, error_condition="Ready", registry=self.registry, **options)
         async def reconcile(cluster):
             listed = self.children
             await asyncio.sleep(self.pause)
@@ -122,6 +124,70 @@ def test_the_wrapper_is_not_suggested_if_it_would_not_help(scene, case):
     scene.start(old)
     scene.change(new)
     assert "422" in scene.error() and "recreate" not in scene.error()
+
+
+def test_the_suggestion_for_a_statefulset_names_its_pods(scene):
+    old, new = REPLACED["statefulset"]
+    scene.start(old)
+    scene.change(new)
+    assert "wrap it in opkit.recreate(). That deletes all of its Pods" in scene.error()
+
+
+@pytest.mark.parametrize("wrap", [dict, opkit.recreate])
+def test_a_denial_without_a_field_replaces_no_builtin_child(scene, wrap):
+    op = scene.start(wrap(workload("Deployment", "a")))
+    op.fail("apply", "deployments").times(100, 422, message="frozen")
+    scene.change(wrap(workload("Deployment", "a", replicas=3)))
+    assert "frozen" in scene.error() and "opkit.recreate" not in scene.error() and not scene.deletions()
+    assert ("the error names no field" in scene.error()) == (wrap is opkit.recreate)
+
+
+@pytest.mark.parametrize("wrap", [dict, opkit.recreate])
+def test_a_custom_child_is_replaced_only_on_request(scene, wrap):
+    @opkit.validate(ROUTES, registry=scene.registry)
+    def keep_class(spec, old):
+        if old and old["spec"] != spec:
+            raise opkit.Denied("the class is immutable", status=422)
+
+    def route(name):
+        return wrap(manifest("example.org/v1", "Route", spec={"class": name}))
+
+    op = scene.start(route("internal"), owns=[ROUTES])
+    scene.change(route("public"))
+    assert op.get("routes", "web").spec["class"] == ("internal" if wrap is dict else "public")
+    assert "recreate" not in scene.error()
+
+
+def scaled(selected, when_scaled="Delete", kind="StatefulSet", **spec):
+    claims = {"volumeClaimTemplates": database("a")["spec"]["volumeClaimTemplates"]}
+    policy = {"persistentVolumeClaimRetentionPolicy": {"whenScaled": when_scaled}}
+    return workload(kind, selected, **(claims | policy | spec if kind == "StatefulSet" else {}))
+
+
+@pytest.mark.parametrize("propagation", ["background", "orphan"])
+@pytest.mark.parametrize(
+    ("old", "new", "replicas", "is_replaced"),
+    [
+        ({}, {}, 3, False),
+        ({}, {"replicas": None}, 3, False),
+        ({"when_scaled": "Retain"}, {}, 3, False),
+        ({}, {"when_scaled": None}, 3, False),
+        ({}, {"when_scaled": "Retain"}, 3, True),
+        ({}, {"replicas": 2}, 3, True),
+        ({}, {}, 1, True),
+        ({"volumeClaimTemplates": None}, {"volumeClaimTemplates": None}, 3, True),
+        ({"kind": "Deployment"}, {"kind": "Deployment"}, 3, True),
+    ],
+    ids=str,
+)
+def test_a_scaled_workload_is_replaced_unless_it_would_delete_claims(
+    scene, propagation, old, new, replicas, is_replaced
+):
+    op = scene.start(opkit.recreate(scaled("a", **old), propagation=propagation))
+    op.modify(ref_of(scaled("a", **old)), {"spec": {"replicas": replicas}})
+    scene.change(opkit.recreate(scaled("b", **new), propagation=propagation))
+    assert bool(scene.deletions()) == is_replaced
+    assert ("set replicas to 3, or whenScaled to Retain" in scene.error()) != is_replaced
 
 
 def test_an_exhausted_quota_names_the_children_that_use_it(scene):
