@@ -37,8 +37,10 @@ async def without_copies(
     if isinstance(meta.get("finalizers"), list):
         stored = _cached(executor, resource, meta)
         for source in copies.other_sources():
+            given = [*finalizers(source), *(executor.handled.returned_finalizers if executor.handled else ())]
             is_child = copies.is_child_of(source)
-            _remove(meta, "finalizers", executor.state.finalizers.copied(manifest, source, stored, is_child=is_child))
+            copied = executor.state.finalizers.copied(manifest, source, stored, given, is_child=is_child)
+            _remove(meta, "finalizers", copied)
     # The garbage collector leaves a cluster-scoped object with an invalid reference alone.
     if namespace is not None and isinstance(meta.get("ownerReferences"), list):
         for owner in meta["ownerReferences"]:
@@ -84,7 +86,8 @@ def _cached(executor: Executor, resource: Resource, meta: Raw) -> Raw:
 
 
 def _remove(meta: Raw, field: str, items: Sequence[object]) -> None:
-    if items and (remaining := [item for item in meta.pop(field, ()) if item not in items]):
+    """Remove some items from a list in the metadata, but not others that are equal to them."""
+    if items and (remaining := [item for item in meta.pop(field, ()) if all(item is not other for other in items)]):
         meta[field] = remaining
 
 

@@ -6,7 +6,7 @@ import dataclasses
 import logging
 from collections.abc import Callable, Iterator
 
-from opkit._core.api.body import Raw, identity, metadata
+from opkit._core.api.body import Raw, identity, is_deleting, metadata
 from opkit._core.api.marks import PARTS
 from opkit._core.api.protocol import ClusterApi, is_optional_request
 from opkit._core.api.resource import TrackedResource
@@ -29,6 +29,10 @@ logger = logging.getLogger("opkit.objects")
 
 # The space keeps a key distinct from UIDs, so a child's own reconcile does not delay it.
 _KEY_PREFIX = "keeping "
+_WAIT_PREFIX = "terminating "
+
+# Seconds for which a handler may leave its finalizer on a terminating child without a warning.
+_LONG_TERMINATION = 60.0
 
 # After this many patches of one child, the next waits for the end of the period, because another client undoes them.
 _MAX_PATCHES = 5
@@ -81,12 +85,22 @@ class Keeper:
             self._check(uid)
 
     def _check(self, uid: str) -> None:
-        if not self._proposed(uid):
-            return
+        if self._proposed(uid):
+            self._add(Request(_KEY_PREFIX + uid, self.state.now(), frozenset({Trigger.SECONDARY})))
+        if self._blocking(uid):
+            self._add(Request(_WAIT_PREFIX + uid, self.state.now() + _LONG_TERMINATION, RESYNC_ONLY))
+
+    def _add(self, request: Request) -> None:
         if self._queue is None:  # most operators never need it, and each queue slows the coordinator down
             self._queue = ControllerQueue("keeping of children", InMemoryQueue(), self._serve, urgent=True)
             self.coordinator.join(self._queue)
-        self.coordinator.add(self._queue, Request(_KEY_PREFIX + uid, self.state.now(), frozenset({Trigger.SECONDARY})))
+        self.coordinator.add(self._queue, request)
+
+    def _blocking(self, uid: str) -> list[str]:
+        """Return the owners' finalizers that keep a cached child terminating."""
+        if (child := self.store.get(uid)) is None or not is_deleting(child):
+            return []
+        return [name for owner, _ in self._owners(child) for name in self.state.finalizers.unhandled(child, owner)]
 
     def _proposed(self, uid: str) -> list[Raw]:
         """Return the changes that a cached child seems to need."""
@@ -125,8 +139,17 @@ class Keeper:
             return None
 
     async def _serve(self, request: Request) -> Request | None:
-        uid = request.key.removeprefix(_KEY_PREFIX)
-        if (child := self.store.get(uid)) is None or not (proposed := self._proposed(uid)):
+        uid = request.key.partition(" ")[2]
+        if (child := self.store.get(uid)) is None:
+            return None
+        if request.key.startswith(_WAIT_PREFIX):
+            for name in self._blocking(uid):
+                self.state.reports.stays_terminating(child, self.resource.current, name)
+            return None
+        return await self._repair(request, uid, child)
+
+    async def _repair(self, request: Request, uid: str, child: Raw) -> Request | None:
+        if not (proposed := self._proposed(uid)):
             return None
         times = self._patched.get(uid, [])
         if len(times) == _MAX_PATCHES and self.state.now() < times[0] + _PERIOD:

@@ -32,38 +32,54 @@ class OwnFinalizers:
         for name in names:
             self._selectors.setdefault((kind, name), []).append(is_selected)
 
-    def copied(self, target: Raw, source: Raw, stored: Raw, *, is_child: bool) -> list[str]:
-        """Return the finalizers of a target that the operator puts on its source, but not on the stored target."""
+    def copied(self, target: Raw, source: Raw, stored: Raw, given: Collection[str], *, is_child: bool) -> list[str]:
+        """
+        Return the operator's finalizers that a target has from its source, unless it handles them on the stored target.
+
+        `given` has the strings in the bodies of the source that the handler has received. Deep copies and models keep
+        the identity of a string, whereas a name that the handler spells out is only equal to it.
+        """
         # On an unrelated object, a handler may use its own finalizer to delay a deletion.
         is_copy = is_child or qualified_kind(target) == qualified_kind(source)
         found = []
         for name in map(str, finalizers(target)):
-            is_declared = is_copy and (qualified_kind(source), name) in self._selectors
-            is_protecting = name.startswith(f"{dns_label(self._operator)}{IN_USE_INFIX}")
-            if name == finalizer_name(self._operator) or (
-                name in finalizers(source) and (is_declared or is_protecting)
-            ):
+            is_given = is_copy and self._is_declared(source, name) and any(name is other for other in given)
+            if (is_given or self._is_reserved(source, name)) and not self._is_handled(stored, name):
                 found.append(name)
-        return [name for name in found if not self._is_handled(stored, name)]
+        return found
 
-    def stuck(self, child: Raw, owner: Raw, listed: Collection[str] = ()) -> list[str]:
+    def stuck(self, child: Raw, owner: Raw) -> list[str]:
         """
-        Return the finalizers that `sync` has copied to a stored child. Without `managedFields`, those that it may have.
+        Return the reserved finalizers that `sync` has copied to a child. Without `managedFields`, the possible ones.
 
-        A create-only child may have a handler's finalizer from a patch, so its manifest must have `listed` that.
+        A declared finalizer stays, because nothing shows whether the handler has spelled it out.
         """
-        names = self.copied(child, owner, child, is_child=True) if group_of(child) else []
+        names = self.copied(child, owner, child, (), is_child=True) if group_of(child) else []
         if "managedFields" not in metadata(child):
             return names
-        return [name for name in names if self._was_synced(child, name, listed)]
+        return [name for name in names if self._was_synced(child, name)]
+
+    def unhandled(self, child: Raw, owner: Raw) -> list[str]:
+        """Return a child's finalizers that are declared for its owner, and that no controller removes from it."""
+        return [
+            name for name in finalizers(child) if self._is_declared(owner, name) and not self._is_handled(child, name)
+        ]
+
+    def _is_declared(self, raw: Raw, name: str) -> bool:
+        return (qualified_kind(raw), name) in self._selectors
+
+    def _is_reserved(self, source: Raw, name: str) -> bool:
+        """Return whether a finalizer is one that only opkit puts on a source."""
+        is_protecting = name.startswith(f"{dns_label(self._operator)}{IN_USE_INFIX}") and name in finalizers(source)
+        return is_protecting or name == finalizer_name(self._operator)
 
     def _is_handled(self, stored: Raw, name: str) -> bool:
         selectors = self._selectors.get((qualified_kind(stored), name), ())
         return name in finalizers(stored) and any(is_selected(stored) for is_selected in selectors)
 
-    def _was_synced(self, child: Raw, name: str, listed: Collection[str]) -> bool:
+    def _was_synced(self, child: Raw, name: str) -> bool:
         """Return whether a finalizer belongs only to the operator's write that has also set the group label."""
-        may_be_created = name in listed or name == finalizer_name(self._operator)
+        may_be_created = name == finalizer_name(self._operator)
         results = []
         for entry in entries_of(child):
             written = {"metadata": {"managedFields": [entry]}}

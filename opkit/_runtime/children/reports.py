@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import logging
+import shlex
 from collections.abc import Callable, Iterator
 
 from opkit._client.transport.retries import has_unknown_outcome
@@ -18,6 +19,7 @@ from opkit._core.api.marks import (
     PROVENANCE_ANNOTATION,
 )
 from opkit._core.api.owner_references import AlreadyTaken, already_owned, controller_of, qualified_kind
+from opkit._core.api.resource import Resource
 from opkit._core.api.tool_marks import APPLY_SET_LABEL
 from opkit._core.bounded_dict import BoundedDict
 from opkit._core.config.defaults import NEWEST, DefaultsInEffect
@@ -26,6 +28,7 @@ from opkit._runtime.children.decisions import PruneAction, WriteAction, decide_w
 from opkit._runtime.children.marks import RELEASED, Marks, OwnershipRules, Relation
 from opkit._runtime.children.ownership import Ownership
 from opkit._runtime.children.retention import HELM_POLICY_ANNOTATION
+from opkit._runtime.resource.foreign_finalizers import edit_command
 from opkit._runtime.writer.parse_errors import causes_of
 from opkit.errors import AlreadyOwned, ApiError
 
@@ -57,10 +60,23 @@ def rejection(live: Raw, marks: Marks, ownership: Ownership) -> AlreadyOwned:
     else:
         remedy = f"give the child another name or, if that owner is gone, remove the label {OWNER_LABEL}"
         detail = f"belongs to {recorded}; {remedy}, and pass adopt=True"
-    if ownership.options.rules.records_origin and marks.provenance is None and marks.controller is Relation.NONE:
-        mark = f"{PROVENANCE_ANNOTATION}={ownership.origin_of(live, '')}"
+    mark = f"{PROVENANCE_ANNOTATION}={ownership.origin_of(live, '')}"
+    if ownership.options.is_cross_namespace:
+        detail += ". adopt=True does not apply to other namespaces or to cluster-scoped children"
+        if marks.provenance is None and marks.controller is not Relation.OTHER:
+            detail += f". If it is this owner's, and may be deleted with that, run: {_annotate_command(live, mark)}"
+    elif ownership.options.rules.records_origin and marks.provenance is None and marks.controller is Relation.NONE:
         detail += f". If it is this owner's, as after kubectl replace, annotate it with {mark}"
     return AlreadyTaken(f"{describe(live)} already exists, and {detail}", details={"name": metadata(live).get("name")})
+
+
+def _annotate_command(live: Raw, annotation: str) -> str:
+    """Return the kubectl command that annotates an object. Its name may have any character."""
+    meta = metadata(live)
+    namespace = ["-n", meta["namespace"]] if meta.get("namespace") else []
+    overwrite = ["--overwrite"] if annotation_of(live, PROVENANCE_ANNOTATION) is not None else []
+    name = f"{qualified_kind(live).lower()}/{meta['name']}"
+    return shlex.join(["kubectl", "annotate", name, *namespace, *overwrite, annotation])
 
 
 def _recorded_owner(live: Raw, marks: Marks, owner: Raw) -> str:
@@ -285,6 +301,15 @@ class Reports:
             live,
             "may still be deleted, because another client or a webhook keeps restoring its owner reference, or the "
             "metadata from its owner. To find that client, run kubectl get -o yaml --show-managed-fields.",
+        )
+
+    def stays_terminating(self, child: Raw, resource: Resource, finalizer: str) -> None:
+        """Warn about a child whose deletion waits for a finalizer of its owner's kind."""
+        self._warn(
+            child,
+            f"is still terminating, because it has the finalizer {finalizer}, which opkit removes only from its owner. "
+            "Unless your handlers need it there, leave it out of the child's manifest, and remove it with: "
+            f"{edit_command(child, resource)}",
         )
 
     def forget(self, uid: str) -> None:

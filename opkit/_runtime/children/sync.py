@@ -418,11 +418,7 @@ class ChildSync:
         return await self._executor.apply(child.resource, child.manifest, child.ownership, force=True)
 
     async def _create_once(self, child: _Child) -> Body:
-        if (
-            cached := self._executor.find_created(
-                child.resource, child.manifest, child.ownership, child.listed_finalizers
-            )
-        ) is not None:
+        if (cached := self._executor.find_created(child.resource, child.manifest, child.ownership)) is not None:
             return Body.of(cached)
         # Read first: a create is a write for admission and quotas, even if the object exists.
         live = await self._executor.get(child.resource, child.manifest)
@@ -436,11 +432,11 @@ class ChildSync:
 
     async def _mark(self, child: _Child, live: Raw, tries: int = _TRIES) -> Raw:
         """Update only the metadata of a child that was just read, and again if it has changed since."""
-        if self._executor.is_final(child.manifest, live, child.ownership, child.listed_finalizers):
+        if self._executor.is_final(child.manifest, live, child.ownership):
             return live
         self._check_not_taken(child, live)
         try:
-            return await self._executor.mark(child.resource, live, child.ownership, child.listed_finalizers)
+            return await self._executor.mark(child.resource, live, child.ownership)
         except Conflict:
             current = await self._executor.get(child.resource, child.manifest) if tries > 1 else None
             if current is None or identity(current) != identity(live) or version_of(current) == version_of(live):
@@ -452,7 +448,7 @@ class ChildSync:
         for listed in retained_names(bodies):
             try:
                 child = await self._prepare(listed, label, adopt)
-                if self._executor.find_created(child.resource, child.manifest, child.ownership, ()) is not None:
+                if self._executor.find_created(child.resource, child.manifest, child.ownership) is not None:
                     continue
                 live = await self._executor.get(child.resource, child.manifest)
                 if live and is_deleted_with_owner(child.ownership.marks_of(live, self._state.author.operator)):

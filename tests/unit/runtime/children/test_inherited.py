@@ -184,14 +184,14 @@ def test_a_child_gets_only_the_finalizers_of_others(start, registry, verb):
 
 @pytest.mark.parametrize("manager", ["opkit/reconcile", "another-installation"])
 @pytest.mark.parametrize("name", [FINALIZER, "opkit/children-of-opkit"])
-def test_a_stored_finalizer_is_removed_only_if_sync_has_written_it(start, registry, manager, name):
+def test_a_stored_finalizer_is_removed_only_if_it_is_opkits_and_sync_has_written_it(start, registry, manager, name):
     opkit.finalizer(APPS, name=FINALIZER, registry=registry)(lambda: None)
     op = start("create_only", {}, namespace="kube-public")
     patch_as(op, manager, {"finalizers": [name]}, "kube-public")
     op.settle()
     op.delete(APP)
     op.settle()
-    assert bool(op.list("secrets")) == (manager != "opkit/reconcile")
+    assert bool(op.list("secrets")) == (manager != "opkit/reconcile" or name == FINALIZER)
 
 
 def test_a_child_keeps_its_own_finalizer_with_the_same_name(start, registry):

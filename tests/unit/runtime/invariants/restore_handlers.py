@@ -13,6 +13,7 @@ from tests.unit.runtime.invariants.handlers import KINDS, WIDGETS
 FIELDS = ["color", "shape", "size", "weight"]
 WRITTEN_FOR = "example.com/written-for"
 """The annotation with the namespace of the widget whose handler built the manifest."""
+FINALIZER = "example.com/bucket"
 
 
 @dataclasses.dataclass(frozen=True)
@@ -21,6 +22,7 @@ class Child:
     namespace: str | None = "home"
     is_create_only: bool = False
     is_retained: bool = False
+    finalizer: Literal["copied", "spelled out"] | None = None
 
     def is_released_without_reference(self, defaults):
         needs_marks_to_adopt = bool(defaults) or self.is_create_only or self.kind == "PersistentVolumeClaim"
@@ -28,15 +30,15 @@ class Child:
 
 
 CHILDREN = {
-    "config": Child("ConfigMap"),
-    "token": Child("ConfigMap", is_create_only=True),
+    "config": Child("ConfigMap", finalizer="copied"),
+    "token": Child("ConfigMap", is_create_only=True, finalizer="spelled out"),
     "credentials": Child("Secret"),
-    "claim": Child("PersistentVolumeClaim"),
-    "east-config": Child("ConfigMap", "east"),
-    "east-token": Child("Secret", "east", is_create_only=True),
+    "claim": Child("PersistentVolumeClaim", finalizer="spelled out"),
+    "east-config": Child("ConfigMap", "east", finalizer="spelled out"),
+    "east-token": Child("Secret", "east", is_create_only=True, finalizer="copied"),
     "role": Child("ClusterRole", None),
-    "archive": Child("PersistentVolumeClaim", is_retained=True),
-    "password": Child("Secret", is_create_only=True, is_retained=True),
+    "archive": Child("PersistentVolumeClaim", is_retained=True, finalizer="copied"),
+    "password": Child("Secret", is_create_only=True, is_retained=True, finalizer="spelled out"),
     "east-archive": Child("ConfigMap", "east", is_retained=True),
 }
 
@@ -49,11 +51,14 @@ def is_active(body):
     return body.spec.get("state") != "paused"
 
 
-def child_manifest(name, spec, owner_namespace):
-    child = CHILDREN[name]
+def child_manifest(name, owner):
+    child, spec = CHILDREN[name], owner.spec
     namespace = spec.get("namespaces", {}).get(child.namespace, child.namespace)
     body = manifest(child.kind, namespace, name)
-    body["metadata"]["annotations"] = {WRITTEN_FOR: owner_namespace, **spec["fields"]}
+    body["metadata"]["annotations"] = {WRITTEN_FOR: owner.namespace, **spec["fields"]}
+    if child.finalizer:
+        copied = copy.deepcopy(owner).meta.get("finalizers")
+        body["metadata"]["finalizers"] = copied if child.finalizer == "copied" else [FINALIZER]
     if child.kind == "PersistentVolumeClaim":
         body.update(copy.deepcopy(KINDS["persistentvolumeclaims"]))
     elif child.kind != "ClusterRole":
@@ -76,7 +81,7 @@ def registry_of(pod):
         await external.create_once("bucket", lambda token: oracle.create_bucket(namespace, token), **search)
         if spec.state == "failing":
             raise opkit.PermanentError("recreate the widget")
-        children = [child_manifest(name, body.spec, namespace) for name in body.spec["children"]]
+        children = [child_manifest(name, body) for name in body.spec["children"]]
         if spec.state == "rejected":
             children[:0] = [manifest("ConfigMap", place, "Invalid Name") for place in ("home", "east")]
         try:
@@ -86,7 +91,7 @@ def registry_of(pod):
             raise
         patch.status["revision"] = body.spec["revision"]
 
-    @opkit.finalizer(*WIDGETS, registry=registry)
+    @opkit.finalizer(*WIDGETS, name=FINALIZER, registry=registry)
     async def delete_bucket(spec, namespace, external):
         if not spec.get("retainsBucket") and (bucket := await external.lookup("bucket", **search)):
             oracle.delete_bucket(namespace, bucket)

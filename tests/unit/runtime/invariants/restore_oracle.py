@@ -5,7 +5,7 @@ import itertools
 
 from tests.unit.runtime.invariants.feature_oracle import name_of, owner_of, uid_of
 from tests.unit.runtime.invariants.oracle import Oracle, is_going, owners
-from tests.unit.runtime.invariants.restore_handlers import CHILDREN, FIELDS, WRITTEN_FOR
+from tests.unit.runtime.invariants.restore_handlers import CHILDREN, FIELDS, FINALIZER, WRITTEN_FOR
 
 OWNER = "home/shop"
 OTHER_WIDGET = "away/shop"
@@ -55,6 +55,10 @@ def unmanaged_fields(body):
     trees = [entry["fieldsV1"] for entry in body["metadata"].get("managedFields", ())]
     managed = {step for tree in trees for step in tree.get("f:metadata", {}).get("f:annotations", ())}
     return {(name, value) for name, value in annotations(body).items() if trees and f"f:{name}" not in managed}
+
+
+def finalizers(body):
+    return body["metadata"].get("finalizers") or []
 
 
 def is_kept(child):
@@ -128,12 +132,16 @@ class RestoreOracle(ClientOracle):
         if key.startswith("copy-"):
             self.require(writer != "operator", f"the operator changes or deletes {key}")
         elif name_of(body) in CHILDREN:
+            if new and CHILDREN[name_of(body)].finalizer == "copied":
+                self.require(not finalizers(new), f"{key} gets its owner's finalizers")
+            if writer == "operator" and old and FINALIZER in finalizers(old):
+                self.require(new and FINALIZER in finalizers(new), f"the operator removes the finalizer of {key}")
             if writer == "restore":
                 # Until the handler lists it again, a restored child may as well be a copy.
                 self._confirmed.pop(uid_of(body), None)
                 if old and new:
                     self._edited.setdefault(key, set()).update(edited_fields(old, new), unmanaged_fields(new))
-            elif writer != "user" and old and is_going(new):
+            elif writer != "user" and not is_going(old) and is_going(new):
                 self._on_deletion(writer, key, old)
             elif writer == "operator" and old:
                 self._on_update(key, old, new)
@@ -205,6 +213,8 @@ class RestoreOracle(ClientOracle):
                 self._check_unlisted(name, child, owner)
 
     def _check_listed(self, name, child, owner):
+        if CHILDREN[name].finalizer == "spelled out" and not CHILDREN[name].is_create_only:
+            self.require(FINALIZER in finalizers(child), f"{name} lacks its finalizer")
         if not CHILDREN[name].is_create_only:
             wanted = owner["spec"]["fields"]
             kept = {field for field in self._edited.get(key_of(child), ()) if field[0] not in wanted}

@@ -6,7 +6,7 @@ from tests.unit.runtime.invariants.feature_handlers import manifest
 from tests.unit.runtime.invariants.feature_oracle import owner_of, uid_of
 from tests.unit.runtime.invariants.oracle import is_going, owners
 from tests.unit.runtime.invariants.restore_clients import OPTIONAL_PARTS, Clients, exported
-from tests.unit.runtime.invariants.restore_handlers import CHILDREN, FIELDS
+from tests.unit.runtime.invariants.restore_handlers import CHILDREN, FIELDS, FINALIZER
 from tests.unit.runtime.invariants.restore_oracle import (
     CLONE,
     CLONE_NAMESPACES,
@@ -15,6 +15,7 @@ from tests.unit.runtime.invariants.restore_oracle import (
     OWNER,
     RELEASED,
     annotations,
+    finalizers,
     is_kept,
     key_of,
 )
@@ -207,7 +208,7 @@ class RestoreScenario(Clients):
         state = self.pick(["good", "rejected", "rejected", "failing", "paused", "invalid"])
         self.edit_spec(state=state)
         self.world.advance(self.pick([0, 0.05, 2]))
-        existing = [name for name in self.listed() if name in self.objects]
+        existing = [name for name in self.listed() if not is_going(self.objects.get(name))]
         names = self.random.sample(existing, min(len(existing), 2 if state in ("good", "rejected") else 1))
         uids = {name: uid_of(self.objects[name]) for name in names}
         for name in names[:1]:
@@ -249,7 +250,17 @@ class RestoreScenario(Clients):
             self.has_late_status = False
             self.world.advance(STATUS_RETRY_SECONDS)  # a change of the status triggers no run
         self.world.advance(SETTLE_SECONDS)
+        while self.finalize_children():
+            self.world.advance(SETTLE_SECONDS)
         self.oracle.check_settled()
+
+    def finalize_children(self):
+        """Remove the finalizers that the handler has put on terminating children, and return whether there were any."""
+        children = {key: body for key, body in self.objects.items() if body["kind"] != "Widget"}
+        waiting = [key for key, body in children.items() if is_going(body) and FINALIZER in finalizers(body)]
+        for key in waiting:
+            self.patch(key, {"metadata": {"finalizers": None}})
+        return bool(waiting)
 
     def lose(self, keys):
         if OWNER in keys:
