@@ -37,6 +37,8 @@ from opkit._runtime.writer.field_managers import (
 
 RETAINED = "retained"
 RELEASED = "released"
+KEPT = "true"
+"""A value of `opkit/keep` that no handler can undo, unlike the two above."""
 
 
 class Relation(enum.Enum):
@@ -97,6 +99,8 @@ class Marks:
     """Whether it was synced as a cross-namespace child."""
     keep: str | None = None
     """`RETAINED`, `RELEASED`, or a user's own value of the annotation `opkit/keep`."""
+    has_foreign_keep: bool = False
+    """Whether a client has set that annotation without the other marks, unlike an operator or a restore."""
     group: str | None = None
     installation: str | None = None
     is_installation_restored: bool = False
@@ -137,7 +141,7 @@ def read_marks(
         provenance=provenance,
     )
     if marks.keep == RETAINED and marks.has_reference:
-        marks.keep = RELEASED  # `sync` never writes both, so a user wants to keep the child
+        marks.keep = KEPT  # `sync` never writes both, so a user wants to keep the child
     if "managedFields" in live["metadata"]:
         _add_managed_fields(marks, live, operator, manager, identity(owner))
         if provenance is not None or not is_copy:
@@ -164,7 +168,7 @@ def read_marks(
 
 
 def is_set_by_user(keep: str | None) -> bool:
-    """Return whether a value of `opkit/keep` is none that opkit writes."""
+    """Return whether a value of `opkit/keep` is a user's, which no handler can undo."""
     return keep not in (None, RETAINED, RELEASED)
 
 
@@ -251,6 +255,8 @@ def _add_managed_fields(marks: Marks, live: Raw, operator: str, manager: str, ui
     installers = managers_of_label(live, INSTALLATION_LABEL)
     marks.is_installation_restored = bool(installers) and not ours(installers)
     marks.synced_by = ours(labelers)
+    keepers = managers_of_annotation(live, KEEP_ANNOTATION) - labelers - authors if labelers else set()
+    marks.has_foreign_keep = bool(keepers - ours(keepers))
     marks.attached_by = frozenset(managers_of_owner(live, uid))
     setters = [managers_of(live, owner_path(other["uid"])) for other in references_of(live) if other["uid"] != uid]
     marks.has_second_owner = any(names and names.isdisjoint(marks.synced_by | ours(authors)) for names in setters)

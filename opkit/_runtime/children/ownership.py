@@ -21,7 +21,16 @@ from opkit._core.api.owner_references import controller_of, has_same_name, quali
 from opkit._runtime.apply.field_record import record_key
 from opkit._runtime.children.decisions import ChildOptions, PruneAction, WriteAction, decide_write, needs_origin
 from opkit._runtime.children.inherited import with_opt_out
-from opkit._runtime.children.marks import RELEASED, RETAINED, Marks, Relation, is_set_by_user, origin_of, read_marks
+from opkit._runtime.children.marks import (
+    KEPT,
+    RELEASED,
+    RETAINED,
+    Marks,
+    Relation,
+    is_set_by_user,
+    origin_of,
+    read_marks,
+)
 
 _OWNING = (WriteAction.OWN, WriteAction.ADOPT)
 
@@ -57,7 +66,11 @@ class Ownership:
 
     def marks_of(self, child: Raw, operator: str) -> Marks:
         """Read the marks of a stored child."""
-        return read_marks(child, operator, self.owner, self.options.rules, self.manager)
+        marks = read_marks(child, operator, self.owner, self.options.rules, self.manager)
+        is_as_listed = marks.keep == RETAINED and self.options.is_retained
+        if marks.has_foreign_keep and marks.keep in (RETAINED, RELEASED) and not is_as_listed:
+            marks.keep = KEPT  # unlike its field manager, this value shows in the cache and in a backup
+        return marks
 
     def prepared(self, manifest: Raw, known: Raw | None) -> Raw:
         """Return a manifest with the marks of a new or converged child, given its last known state."""
@@ -163,7 +176,7 @@ class Ownership:
         elif action is WriteAction.RETAIN:
             keep = RETAINED
         elif action is WriteAction.RELEASE and keep is None:
-            keep = "true" if options.adopt else RELEASED  # `adopt=True` would undo the latter
+            keep = KEPT if options.adopt else RELEASED  # `adopt=True` would undo the latter
         if options.group is None:
             return {} if keep is None else {"annotations": {KEEP_ANNOTATION: keep}}
         if action is WriteAction.USE:

@@ -302,3 +302,33 @@ def test_a_finalizer_of_an_unselected_object_stays_until_its_pruning_is_done(reg
     op.advance(60)
     assert not op.list("configmaps")
     assert not op.get(app).metadata.get("finalizers")
+
+
+@each_namespace
+@each_wrapper
+@pytest.mark.parametrize("value", ["retained", "released", "false", ""])
+@pytest.mark.parametrize("adopt", [None, True])
+@pytest.mark.parametrize("edit", [{}, {"ownerReferences": None}], ids=["annotated", "detached"])
+@pytest.mark.full(keep=16)
+def test_a_user_keeps_a_child_with_any_value(site, namespace, wrap, value, adopt, edit):
+    child = ("configmaps", "web", namespace)
+    site.adopt = adopt
+    site.sync(wrap(config(namespace, "a")))
+    site.op.modify(child, {"metadata": {"annotations": {"opkit/keep": value}, **edit}})
+    site.op.settle()
+    site.restore(child, "alone")  # this loses the annotation's field manager
+    site.sync(wrap(config(namespace, "a")))
+    site.delete_owner()
+    assert site.op.exists(child)
+
+
+@each_namespace
+@each_wrapper
+def test_a_restore_does_not_turn_a_retained_child_into_a_released_one(site, namespace, wrap):
+    child = ("configmaps", "web", namespace)
+    site.sync(opkit.retain(wrap(config(namespace, "a"))))
+    site.restore(child, "with its owner")
+    site.sync(opkit.retain(wrap(config(namespace, "a"))))
+    site.sync(wrap(config(namespace, "a")))
+    site.delete_owner()
+    assert not site.op.exists(child)
