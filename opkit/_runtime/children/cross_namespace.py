@@ -20,6 +20,7 @@ from typing import Any, Literal
 from opkit._client.transport.retries import has_unknown_outcome
 from opkit._core.api.body import Raw, finalizers, identity, is_deleting, metadata, reference
 from opkit._core.api.marks import ANCHOR_LABEL, OWNER_LABEL
+from opkit._core.api.namespace_patterns import matches
 from opkit._core.api.owner_references import reference_to, references_of
 from opkit._core.api.protocol import ClusterApi, optional_request
 from opkit._core.api.resource import Resource
@@ -121,7 +122,10 @@ class CrossNamespaceChildren:
                 f"{child['kind']} {reference(child)} is not written, because the operator does not watch that "
                 "namespace; create it, or add it with --watch-namespace"
             )
-            raise ApiError(message, status=400, reason="BadRequest")
+            # The operator would watch a selected namespace if that existed.
+            is_missing = any(matches(namespace, pattern) for pattern in self._executor.state.namespace_patterns)
+            details = {"kind": "namespaces", "name": namespace} if is_missing else None
+            raise ApiError(message, status=400, reason="BadRequest", details=details)
 
     async def prepare(self) -> None:
         """Make sure that the owner has the finalizer and the anchor, before a child is written. Raises `ApiError`."""

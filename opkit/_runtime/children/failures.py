@@ -6,6 +6,7 @@ from collections.abc import Hashable
 
 from opkit._core.api.body import Raw, metadata, reference
 from opkit._runtime.children.definitions import Definitions
+from opkit._runtime.writer.parse_errors import causes_of
 from opkit.errors import ApiError, is_not_leading
 
 # The errors that are named after the first.
@@ -44,6 +45,12 @@ class Failures:
             more = f"; and {len(others) - _NAMED} more" if len(others) > _NAMED else ""
             first.message = f"{first.message}; also {'; '.join(map(str, others[:_NAMED]))}{more}"
         raise first
+
+
+def lacks_namespace(error: ApiError) -> bool:
+    """Return whether a write has failed because its namespace is missing or terminating."""
+    is_missing = error.status in (400, 404) and error.details.get("kind") == "namespaces"
+    return is_missing or any(cause.get("reason") == "NamespaceTerminating" for cause in causes_of(error))
 
 
 def _place_of(child: Raw) -> Hashable:

@@ -26,7 +26,7 @@ from opkit._runtime.children.decisions import (
     is_pruned_only_in_tests,
 )
 from opkit._runtime.children.executor import Executor
-from opkit._runtime.children.failures import Failures
+from opkit._runtime.children.failures import Failures, lacks_namespace
 from opkit._runtime.children.marks import Marks, read_marks
 from opkit._runtime.children.owner_changes import has_changed
 from opkit._runtime.children.parent import Parent
@@ -56,10 +56,14 @@ class _OwnerChanged(Exception):
     """Stop pruning, because the handler's list may be outdated, or the user keeps the children."""
 
 
-def _must_wait(resource: Resource, child: Raw, failures: Failures, *, is_complete: bool) -> bool:
+def _must_wait(resource: Resource, child: Raw, failures: Failures, write_errors: Collection[ApiError]) -> bool:
     """Return whether an unlisted child stays, because one that was not written may be meant to replace it."""
-    is_costly = resource.kind_key in DATA_KINDS or not resource.namespaced
-    return failures.blocks(child) or (is_costly and not is_complete)
+    if failures.blocks(child):
+        return True
+    if resource.kind_key in DATA_KINDS:
+        return bool(write_errors)
+    # A namespace may never come back, and the child may be a revoked role binding.
+    return not resource.namespaced and not all(map(lacks_namespace, write_errors))
 
 
 @dataclasses.dataclass(eq=False, slots=True)
@@ -97,7 +101,7 @@ class Pruner:
         names = [
             f"{resource.kind} {reference(raw)}"
             for resource, raw in obsolete
-            if failures is None or _must_wait(resource, raw, failures, is_complete=False)
+            if failures is None or _must_wait(resource, raw, failures, failures.errors.values())
         ]
         if names:
             more = f" and {len(names) - _MAX_NAMED} more" if len(names) > _MAX_NAMED else ""
@@ -121,9 +125,9 @@ class Pruner:
 
     async def prune(self, failures: Failures) -> None:
         """Delete the group's unlisted children, as far as that is certainly safe. Raises `ApiError`."""
-        is_complete = not failures.errors
+        write_errors = list(failures.errors.values())
         for resource, cached in await self.unlisted():
-            if _must_wait(resource, cached, failures, is_complete=is_complete):
+            if _must_wait(resource, cached, failures, write_errors):
                 continue
             try:
                 await self._prune_cached(resource, cached)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import NamedTuple
 
 from opkit._core.api.body import Raw, identity, is_deleting
@@ -39,6 +39,7 @@ class ChildrenState:
     rules: OwnershipRules = UNDECLARED_RULES
     now: Callable[[], float] = time.monotonic
     switches: Switches = dataclasses.field(default_factory=Switches)
+    namespace_patterns: Collection[str] = ()
     has_default_name: bool = False
     """Whether another operator may have the same name and field managers."""
     has_name_conflict: bool = False

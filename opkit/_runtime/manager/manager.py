@@ -581,6 +581,7 @@ class Manager:
             rules=OwnershipRules.of(defaults.values),
             now=self.clock.now,
             finalizers=OwnFinalizers(settings.name),
+            namespace_patterns=self._namespaces,
             has_default_name=has_default_name,
             switches=self._switches,
         )

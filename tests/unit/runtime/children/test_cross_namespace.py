@@ -1,8 +1,11 @@
 """Test `cluster.sync` with `cross_namespace=True`."""
 
+import shlex
+
 import pytest
 
 import opkit
+from tests.support.defaults import DEFAULTS
 
 APPS = ("example.com", "v1", "apps")
 OWNS = ["secrets", "clusterroles.rbac.authorization.k8s.io"]
@@ -359,3 +362,86 @@ def test_a_deletion_lists_eight_namespaces_at_a_time(event_injector, registry):
     assert op.exists(app)
     op.advance(1)
     assert (op.list("secrets"), op.exists(app)) == ([], False)
+
+
+@pytest.mark.rule("13.30")
+@pytest.mark.parametrize(
+    ("cause", "is_pruned"),
+    [("missing", True), ("terminating", True), ("denied", False), ("missing and denied", False)],
+)
+@pytest.mark.parametrize("wrap", [dict, opkit.create_only])
+def test_only_a_namespace_that_is_gone_does_not_delay_a_revocation(event_injector, registry, cause, is_pruned, wrap):
+    @opkit.validate("secrets", registry=declare(registry, wrap))
+    def deny(namespace):
+        if namespace in denied:
+            raise opkit.Denied("not here", status=403)
+
+    denied = []
+    op = event_injector(registry, installation="first")
+    app = populate(op, role=True)
+    op.settle()
+    if cause == "terminating":
+        op.add("configmaps", "blocker", "two", finalizers=["example.com/wait"])
+    if cause != "denied":
+        op.delete(("namespaces", "two"))
+    if "denied" in cause:
+        op.delete(("secrets", "copy", "one"))
+        denied.append("one")
+    op.modify(app, {"spec": {"role": False}})
+    op.advance(60)
+    error = str(op.calls()[-1].error)
+    assert op.exists("clusterroles", "a:role") != is_pruned
+    assert ("succeeds: ClusterRole a:role" in error) != is_pruned and "Secret" in error
+
+
+@pytest.mark.rule("13.30")
+@pytest.mark.parametrize(("target", "is_pruned"), [("team-gone", True), ("one", False)])
+def test_a_missing_namespace_in_a_pattern_does_not_delay_a_revocation(event_injector, registry, target, is_pruned):
+    op = event_injector(declare(registry), installation="first", namespaces=["default", "team-*"])
+    app = populate(op, ["default"], role=True)
+    op.settle()
+    op.modify(app, {"spec": {"role": False, "targets": ["default", target]}})
+    op.advance(60)
+    assert op.exists("clusterroles", "a:role") != is_pruned and "does not watch" in str(op.calls()[-1].error)
+
+
+@pytest.mark.rule("13.30")
+def test_a_missing_namespace_delays_the_pruning_of_data(site):
+    volume = {"capacity": {"storage": "1Gi"}, "accessModes": ["ReadWriteOnce"]}
+    spec = {"accessModes": volume["accessModes"], "resources": {"requests": volume["capacity"]}}
+    site.sync({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data"}, "spec": spec})
+    site.children = [{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "web", "namespace": "gone"}}]
+    site.op.trigger(("apps", "a"))
+    site.op.advance(60)
+    assert "succeeds: PersistentVolumeClaim default/data" in str(site.op.calls()[-1].error)
+    assert site.op.exists("persistentvolumeclaims", "data")
+
+
+@pytest.mark.rule("7.30")
+@pytest.mark.parametrize("defaults", DEFAULTS)
+@pytest.mark.parametrize(
+    ("child", "start_of_command"),
+    [
+        (("secrets", "copy", "one"), ["kubectl", "annotate", "secret/copy", "-n", "one"]),
+        (("clusterroles", "a:role"), ["kubectl", "annotate", "clusterrole.rbac.authorization.k8s.io/a:role"]),
+    ],
+    ids=["namespaced", "cluster-scoped"],
+)
+def test_the_error_has_the_command_that_hands_an_object_over(
+    event_injector, registry, defaults, child, start_of_command
+):
+    if defaults:
+        opkit.use_defaults(defaults, registry)
+    op = event_injector(declare(registry))
+    app = populate(op, ["one"], role=True, adopt=True)
+    uid = op.get(op.add(*child)).uid
+    op.drain()
+    explanation, _, command = str(op.calls()[-1].error).partition("run: ")
+    *words, annotation = shlex.split(command)
+    assert "adopt=True does not apply" in explanation and words == start_of_command
+    op.modify(child, {"metadata": {"annotations": dict([annotation.split("=")])}})
+    op.settle()
+    assert op.calls()[-1].error is None and op.get(child).uid == uid
+    op.delete(app)
+    op.settle()
+    assert places(op) == []
