@@ -34,6 +34,9 @@ class Cause(enum.StrEnum):
 LIMITS = {Cause.MANIFEST: 12, Cause.FIGHT: 8, Cause.DELETION: 8}
 """The number of writes that make a loop. A rollout in steps changes its manifest several times, so it gets more."""
 
+SECRET_LIMITS = LIMITS | {Cause.MANIFEST: 2}
+"""The same for a Secret, where even a few changes can lose a password that is in use."""
+
 MAX_GAP = 180.0
 """The seconds between two writes of a child after which the count starts again."""
 
@@ -219,10 +222,11 @@ class ChildLoops:
         owner.children[name] = child
         self._written[child] = (uid, name)
         self._written.move_to_end(child)
+        limits = _limits(write)
         for cause in causes:
-            if child.counts[cause] >= LIMITS[cause]:
+            if child.counts[cause] >= limits[cause]:
                 return Loop(cause, paths, managers, _claim_warning(child.warned, cause, now), ends)
-        if discards is not None and discards.inputs == owner.inputs and discards.count >= LIMITS[Cause.MANIFEST]:
+        if discards is not None and discards.inputs == owner.inputs and discards.count >= limits[Cause.MANIFEST]:
             is_due = _claim_warning(discards.warned, Cause.MANIFEST, now)
             return Loop(Cause.MANIFEST, [NAME], [], is_due, now + MAX_GAP)
         return None
@@ -244,6 +248,10 @@ class ChildLoops:
         del self._owners[uid].children[name]
         if not self._owners[uid].children:
             del self._owners[uid]
+
+
+def _limits(write: ChildWrite) -> dict[Cause, int]:
+    return SECRET_LIMITS if write.resource.kind_key == ("", "secrets") else LIMITS
 
 
 def _claim_warning(warned: dict[Cause, float], cause: Cause, now: float) -> bool:
@@ -312,7 +320,7 @@ def _remember(owner: _Owner, child: _Child, write: ChildWrite, digest: int, now:
     child.inputs = owner.inputs
     child.edits = owner.edits
     child.own_verb = None
-    is_suspect = child.counts.get(Cause.MANIFEST, 0) > LIMITS[Cause.MANIFEST] // 2
+    is_suspect = child.counts.get(Cause.MANIFEST, 0) >= _limits(write)[Cause.MANIFEST] // 2
     child.manifest = write.manifest if is_suspect and write.before is None else None
 
 

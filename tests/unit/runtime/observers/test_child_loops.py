@@ -439,3 +439,26 @@ def test_retries_are_no_loop(event_injector, registry, loops):
     op.add(APPS, "shop")
     op.advance(60)
     assert op.get(*WEB).metadata["generation"] > 15 and not loops()
+
+
+@pytest.mark.parametrize("kind", ["Secret", "ConfigMap"])
+@pytest.mark.parametrize("is_immutable", [False, True])
+def test_a_secret_is_reported_at_its_second_unexplained_change(start, loops, kind, is_immutable):
+    def children(spec):
+        login = manifest("v1", kind, "login", immutable=is_immutable, data={"password": passwords[-1]})
+        return [opkit.recreate(login), deployment()]
+
+    def change_password():
+        passwords.append(secrets.token_hex(4))
+        report_progress(op)
+
+    passwords = ["0000"]
+    op = start(children, owns=["deployments.apps", f"{kind.lower()}s"])
+    for size in range(2, 6):
+        passwords.append(f"{size:04}")
+        op.modify((APPS, "shop"), {"spec": {"size": size}})
+        op.advance(0.1)
+    change_password()
+    assert not loops()
+    change_password()
+    assert ["default/login" in text and "data.password" in text for text in loops()] == [True] * (kind == "Secret")
