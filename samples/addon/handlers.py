@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from models import Addon
+from random_values import check_same
 
 import opkit
 
@@ -23,6 +24,15 @@ KINDS = [
 ]
 CRD = "CustomResourceDefinition"
 AWAITED = {CRD, "DaemonSet", "Deployment", "Job", "StatefulSet"}
+# Each has its API version, because another project's Deployment or Job may hold data.
+JOB = "batch/v1 Job"
+REPLACEABLE = {
+    "apps/v1 DaemonSet",
+    "apps/v1 Deployment",
+    "rbac.authorization.k8s.io/v1 ClusterRoleBinding",
+    "rbac.authorization.k8s.io/v1 RoleBinding",
+}
+HOOK_DATA = {"v1 PersistentVolumeClaim", "v1 Secret"}
 
 
 @opkit.startup()
@@ -32,14 +42,21 @@ def configure(settings: opkit.Settings) -> None:
 
 @opkit.reconcile(Addon, owns=KINDS, cross_namespace=True, health=True)
 def reconcile(addon: Addon, cluster: opkit.BlockingCluster, conditions: opkit.Conditions) -> None:
-    manifests = opkit.load_manifests(render(addon))
-    manifests.sort(key=lambda manifest: manifest["kind"] != CRD)
-    children = cluster.sync([as_child(manifest) for manifest in manifests])
+    wanted = children_of(addon)
+    check_same(wanted, children_of(addon))
+    children = cluster.sync(wanted)
     waiting = [child for child in children if child and child["kind"] in AWAITED and not opkit.is_ready(child)]
     if waiting:
         conditions.set("Ready", False, "Installing", f"Waiting for {waiting[0]['kind']} {waiting[0].name}")
     else:
         conditions.set("Ready", True, "Installed")
+
+
+def children_of(addon: Addon) -> list[object]:
+    """Render the chart, and return the argument for `sync`."""
+    manifests = opkit.load_manifests(render(addon))
+    manifests.sort(key=lambda manifest: manifest["kind"] != CRD)
+    return [as_child(manifest) for manifest in manifests]
 
 
 def render(addon: Addon) -> str:
@@ -52,13 +69,21 @@ def render(addon: Addon) -> str:
     return helm.stdout
 
 
-def as_child(manifest: dict[str, Any]) -> opkit.Recreated | None:
+def as_child(manifest: dict[str, Any]) -> object:
     """Translate Helm's annotations for `sync`. Return `None` for a test, or a hook of a deletion or rollback."""
+    kind = f"{manifest['apiVersion']} {manifest['kind']}"
     annotations = manifest["metadata"].get("annotations") or {}
+    is_protected = manifest["kind"] == CRD or annotations.get("helm.sh/resource-policy") == "keep"
     if hook := annotations.get("helm.sh/hook"):
         if "install" not in hook and "upgrade" not in hook:
             return None
-        if manifest["kind"] == "Job":
+        if kind == JOB:
             manifest["spec"].pop("ttlSecondsAfterFinished", None)  # `sync` would run a deleted Job again
-    is_protected = manifest["kind"] == CRD or annotations.get("helm.sh/resource-policy") == "keep"
-    return opkit.recreate(opkit.retain(manifest) if is_protected else manifest)
+        if "upgrade" not in hook:
+            once = opkit.create_only(manifest)
+            return opkit.retain(once) if is_protected or kind in HOOK_DATA else once
+    if is_protected:
+        return opkit.retain(manifest)
+    if kind == JOB:
+        return opkit.recreate(manifest, propagation="foreground")  # two migrations must never overlap
+    return opkit.recreate(manifest) if kind in REPLACEABLE else manifest
