@@ -115,6 +115,22 @@ def test_a_volume_only_grows(recipe):
     assert "can't shrink" in str(op.calls()[-1].error)
 
 
+@pytest.mark.parametrize("is_restored", [False, True], ids=["orphaned", "restored"])
+def test_a_volume_grows_for_a_stateful_set_without_an_owner(recipe, is_restored):
+    op = recipe("data_claim", claim_of({"spec": {}}), storage="1Gi")
+    op.make_ready(CLAIM)
+    op.delete(("webapps", "web"), "orphan")
+    op.settle()
+    if is_restored:
+        server = op.get("statefulsets", "web")
+        op.delete(("statefulsets", "web"))
+        op.add({**server, "metadata": {key: server.metadata[key] for key in ("name", "labels", "annotations")}})
+    op.add("webapps", "web", spec={"storage": "10Gi"})
+    op.advance(5)
+    assert op.get(CLAIM).spec["resources"]["requests"]["storage"] == "10Gi"
+    assert op.get("statefulsets", "web").metadata["ownerReferences"]
+
+
 def test_an_upgrade_needs_a_successful_migration(recipe):
     op, job = recipe("new_claim", image="app:1"), ("jobs", "web-migrate")
     assert not op.exists(job)
