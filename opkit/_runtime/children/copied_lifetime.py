@@ -37,10 +37,8 @@ async def without_copies(
     if isinstance(meta.get("finalizers"), list):
         stored = _cached(executor, resource, meta)
         for source in copies.other_sources():
-            given = [*finalizers(source), *(executor.handled.returned_finalizers if executor.handled else ())]
             is_child = copies.is_child_of(source)
-            copied = executor.state.finalizers.copied(manifest, source, stored, given, is_child=is_child)
-            _remove(meta, "finalizers", copied)
+            _remove(meta, "finalizers", executor.state.finalizers.copied(manifest, source, stored, is_child=is_child))
     # The garbage collector leaves a cluster-scoped object with an invalid reference alone.
     if namespace is not None and isinstance(meta.get("ownerReferences"), list):
         for owner in meta["ownerReferences"]:

@@ -25,28 +25,37 @@ class OwnFinalizers:
         self._operator = operator
         self._selectors: dict[tuple[str, str], list[Callable[[Raw], bool]]] = {}
         """By kind and finalizer: the functions that return whether a controller handles an object."""
+        self._marked: dict[str, str] = {}
+        """By name: an equal string that only the bodies of handled objects have."""
 
     def declare(self, resource: Resource, names: Collection[str], is_selected: Callable[[Raw], bool]) -> None:
         """Record the finalizers of a resource."""
         kind = qualified_kind({"apiVersion": resource.api_version, "kind": resource.kind})
         for name in names:
             self._selectors.setdefault((kind, name), []).append(is_selected)
+            self._marked.setdefault(name, name.encode().decode())
 
-    def copied(self, target: Raw, source: Raw, stored: Raw, given: Collection[str], *, is_child: bool) -> list[str]:
+    def mark(self, raw: Raw) -> None:
         """
-        Return the operator's finalizers that a target has from its source, unless it handles them on the stored target.
+        Make the operator's finalizers recognizable in a body that a handler is about to get. Its value stays the same.
 
-        `given` has the strings in the bodies of the source that the handler has received. Deep copies and models keep
-        the identity of a string, whereas a name that the handler spells out is only equal to it.
+        Deep copies and models keep the identity of a string, whereas a name that a handler spells out is only equal.
         """
+        names = finalizers(raw)
+        for index, name in enumerate(names):
+            if self._marked.get(name, name) is not name and self._is_handled(raw, name):
+                names[index] = self._marked[name]
+
+    def copied(self, target: Raw, source: Raw, stored: Raw, *, is_child: bool) -> list[str]:
+        """Return the operator's finalizers that a target has from its source, unless it handles them on the target."""
         # On an unrelated object, a handler may use its own finalizer to delay a deletion.
         is_copy = is_child or qualified_kind(target) == qualified_kind(source)
         found = []
         for name in map(str, finalizers(target)):
-            is_given = is_copy and self._is_declared(source, name) and any(name is other for other in given)
-            if (is_given or self._is_reserved(source, name)) and not self._is_handled(stored, name):
+            is_given = any(name is other for other in (self._marked.get(name), *finalizers(source)))
+            if (is_copy and is_given and self._is_declared(source, name)) or self._is_reserved(source, name):
                 found.append(name)
-        return found
+        return [name for name in found if not self._is_handled(stored, name)]
 
     def stuck(self, child: Raw, owner: Raw) -> list[str]:
         """
@@ -54,7 +63,8 @@ class OwnFinalizers:
 
         A declared finalizer stays, because nothing shows whether the handler has spelled it out.
         """
-        names = self.copied(child, owner, child, (), is_child=True) if group_of(child) else []
+        copied = self.copied(child, owner, child, is_child=True) if group_of(child) else []
+        names = [name for name in copied if self._is_reserved(owner, name)]
         if "managedFields" not in metadata(child):
             return names
         return [name for name in names if self._was_synced(child, name)]

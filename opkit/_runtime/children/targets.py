@@ -43,8 +43,6 @@ class HandledObject:
     """The states of the object that the handler has read, on which a list in its patch may be based."""
     on_child_write: Callable[[Raw, ChildWrite], None] | None = None
     """The loop detector's callback for each create and apply. It gets the handled object too."""
-    returned_finalizers: list[str] = dataclasses.field(default_factory=list)
-    """The finalizers in each state of the object that `cluster` has returned, from which a handler may copy them."""
 
     def note_write(self, write: ChildWrite) -> None:
         """Pass the write of another object on to the loop detector."""

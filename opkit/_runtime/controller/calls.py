@@ -164,6 +164,7 @@ class HandlerCalls:
         resource, before = self._resource.current, self._resource.before
         if before is not None and raw.get("apiVersion") == before.api_version:
             resource = before  # during a version change, the store may still hold the old version
+        self._tools.own_finalizers.mark(raw)
         return Run(
             raw=raw,
             resource=resource,

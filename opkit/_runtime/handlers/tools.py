@@ -80,6 +80,7 @@ class HandlerTools:
         self._on_child_write = on_child_write
         self._removed_finalizers: set[str] = set()
         self.external_fields = kind.external_fields
+        self.own_finalizers = runtime.children.finalizers
 
     def warn_of_removed_finalizers(self, run: Run) -> None:
         """Warn once of each finalizer that a finished call removes with a patch, unless it is that finalizer's call."""

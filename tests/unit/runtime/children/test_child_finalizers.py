@@ -42,6 +42,7 @@ COPIES = {
     "dataclass": lambda body, cluster: MetaFields("child", names_in(body)),
     "get": lambda body, cluster: {"name": "child", "finalizers": names_in(cluster.get(APPS, "a"))},
     "list request": lambda body, cluster: {"name": "child", "finalizers": names_in(cluster.list(APPS)[0])},
+    "replace": lambda body, cluster: {"name": "child", "finalizers": names_in(cluster.replace(body))},
     "patch": lambda body, cluster: {
         "name": "child",
         "finalizers": names_in(cluster.patch(APPS, "a", None, {"metadata": {"labels": {"seen": "yes"}}})),
@@ -90,6 +91,16 @@ def test_a_finalizer_that_a_handler_spells_out_stays(start, verb, also_copies):
 def test_a_copied_finalizer_is_left_out(start, verb, metadata_of):
     def reconcile(body, cluster):
         WRITES[verb](cluster, body, secret() | {"metadata": metadata_of(body, cluster)})
+
+    op = start(reconcile)
+    op.trigger(APP)
+    assert "finalizers" not in op.get(CHILD).meta
+
+
+def test_a_finalizer_from_an_earlier_run_is_left_out(start):
+    def reconcile(body, cluster, memo, patch):
+        cluster.sync([memo.setdefault("child", secret(finalizers=names_in(body)))])
+        patch.status["seen"] = True
 
     op = start(reconcile)
     op.trigger(APP)
