@@ -118,8 +118,7 @@ class HandlerTools:
     def cluster(self, run: Run) -> Cluster | BlockingCluster:
         """Return a handler's `cluster` argument: its Kubernetes API client, async or blocking like the handler."""
         writer, uid = self._runtime.writer.for_run(), identity(run.raw)
-        # A first run writes all children, and recording those would cost memory for every object.
-        may_loop = run.handler is self._plan.reconcile and Trigger.ADDED not in run.trigger
+        on_child_write = self._on_first_write if Trigger.ADDED in run.trigger else self._on_child_write
         cluster = Cluster(
             self._runtime.cluster,
             writer,
@@ -136,7 +135,7 @@ class HandlerTools:
                 run.own_writes,
                 run.collector_wait,
                 run.own_reads,
-                self._on_child_write if may_loop else None,
+                on_child_write if run.handler is self._plan.reconcile else None,
             ),
             calls=run.calls,
             # Not `run` itself: a reference cycle would keep its bodies until the next garbage collection.
@@ -151,6 +150,11 @@ class HandlerTools:
         )
         cluster._readings = run.readings
         return cluster if run.handler.is_async else BlockingCluster(cluster, asyncio.get_running_loop())
+
+    def _on_first_write(self, owner: Raw, write: ChildWrite) -> None:
+        # A first run writes all children, and recording those would cost memory. Only a Secret's limit needs it.
+        if write.is_secret:
+            self._on_child_write(owner, write)
 
     @contextlib.contextmanager
     def cross_namespace_children(self, handler: Handler, raw: Raw) -> Iterator[CrossNamespaceChildren]:

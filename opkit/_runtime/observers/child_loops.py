@@ -1,7 +1,8 @@
 """
 Detect children that a controller keeps writing for one owner, and tell why. See rule 7.41 in the specification.
 
-Nothing is recorded for an owner until one of its runs, other than the first, has written a child.
+Nothing is recorded for an owner until one of its runs, other than the first, has written a child, or any has
+written a Secret.
 """
 
 from __future__ import annotations
@@ -222,11 +223,10 @@ class ChildLoops:
         owner.children[name] = child
         self._written[child] = (uid, name)
         self._written.move_to_end(child)
-        limits = _limits(write)
         for cause in causes:
-            if child.counts[cause] >= limits[cause]:
+            if child.counts[cause] >= _limits(write)[cause]:
                 return Loop(cause, paths, managers, _claim_warning(child.warned, cause, now), ends)
-        if discards is not None and discards.inputs == owner.inputs and discards.count >= limits[Cause.MANIFEST]:
+        if discards is not None and discards.inputs == owner.inputs and discards.count >= LIMITS[Cause.MANIFEST]:
             is_due = _claim_warning(discards.warned, Cause.MANIFEST, now)
             return Loop(Cause.MANIFEST, [NAME], [], is_due, now + MAX_GAP)
         return None
@@ -251,7 +251,7 @@ class ChildLoops:
 
 
 def _limits(write: ChildWrite) -> dict[Cause, int]:
-    return SECRET_LIMITS if write.resource.kind_key == ("", "secrets") else LIMITS
+    return SECRET_LIMITS if write.is_secret else LIMITS
 
 
 def _claim_warning(warned: dict[Cause, float], cause: Cause, now: float) -> bool:

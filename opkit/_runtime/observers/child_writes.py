@@ -36,6 +36,11 @@ class ChildWrite:
     entries: Sequence[Raw] = ()
     """The `managedFields` before the write, as far as they are known."""
 
+    @property
+    def is_secret(self) -> bool:
+        """Return whether the child is a Secret."""
+        return self.resource.kind_key == ("", "secrets")
+
     def changed_paths(self) -> list[Path]:
         """Return the fields that the write has changed, or none if the earlier state is unknown."""
         return [] if self.before is None else changes(self.before, self.response, self.manifest)

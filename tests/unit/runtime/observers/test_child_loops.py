@@ -443,7 +443,8 @@ def test_retries_are_no_loop(event_injector, registry, loops):
 
 @pytest.mark.parametrize("kind", ["Secret", "ConfigMap"])
 @pytest.mark.parametrize("is_immutable", [False, True])
-def test_a_secret_is_reported_at_its_second_unexplained_change(start, loops, kind, is_immutable):
+@pytest.mark.parametrize("edits", [0, 4])
+def test_a_secret_is_reported_at_its_second_unexplained_change(start, loops, kind, is_immutable, edits):
     def children(spec):
         login = manifest("v1", kind, "login", immutable=is_immutable, data={"password": passwords[-1]})
         return [opkit.recreate(login), deployment()]
@@ -454,7 +455,7 @@ def test_a_secret_is_reported_at_its_second_unexplained_change(start, loops, kin
 
     passwords = ["0000"]
     op = start(children, owns=["deployments.apps", f"{kind.lower()}s"])
-    for size in range(2, 6):
+    for size in range(2, 2 + edits):
         passwords.append(f"{size:04}")
         op.modify((APPS, "shop"), {"spec": {"size": size}})
         op.advance(0.1)
