@@ -185,7 +185,7 @@ class Replacement:
 
     def _why_refused(self, live: Raw, propagation: Propagation) -> str | None:
         reason = self._why_kept(live, propagation)
-        return reason or rules.why_unintended(self.resource, self.manifest, live, self.rejection)
+        return reason or rules.why_unintended(self.resource, self.manifest, live, self.rejection, self.parent.manager)
 
     async def _creation_error(self) -> ApiError | None:
         """Return the error of a dry run, unless that is only about the name, which the server checks last."""

@@ -7,13 +7,17 @@ from opkit._core.api.children import IN_USE_INFIX
 from opkit._core.api.protocol import Propagation
 from opkit._core.api.resource import Resource
 from opkit._kubemodel.builtin_resources import is_builtin
+from opkit._kubemodel.field_sets import path_of
 from opkit._runtime.apply.validation_causes import is_validation_error, places_of
 from opkit._runtime.children.decisions import ChildOptions, WriteAction, decide_write
 from opkit._runtime.children.marks import RETAINED, Marks, Relation
 from opkit._runtime.children.ownership import Author
 from opkit._runtime.children.retention import HELM_POLICY_ANNOTATION, is_kept_only_by_helm
+from opkit._runtime.writer.field_managers import is_only_applied_by
 from opkit._runtime.writer.parse_errors import causes_of, is_parse_error
 from opkit.errors import ApiError
+
+_CLAIM_POLICY = "persistentVolumeClaimRetentionPolicy"
 
 
 def rejects_content(error: ApiError) -> bool:
@@ -61,12 +65,12 @@ def why_risky(manifest: Raw, live: Raw, propagation: Propagation) -> str | None:
     return None
 
 
-def why_unintended(resource: Resource, manifest: Raw, live: Raw, rejection: ApiError) -> str | None:
+def why_unintended(resource: Resource, manifest: Raw, live: Raw, rejection: ApiError, manager: str) -> str | None:
     """Return why a replacement would do more than change an immutable field, or `None` if nothing shows that."""
     # A custom kind's webhook may name the field only in its message.
     if is_builtin(*resource.kind_key) and not any(places_of(rejection)):
         return "the error names no field, so it may come from a policy that forbids this change"
-    if resource.kind_key == ("apps", "statefulsets") and _scales_claims_away(manifest, live):
+    if resource.kind_key == ("apps", "statefulsets") and _scales_claims_away(manifest, live, manager):
         return (
             "its manifest omits replicas, so the new one would have 1, and whenScaled: Delete would delete the other "
             f"claims; set replicas to {live['spec']['replicas']}, or whenScaled to Retain"
@@ -93,16 +97,17 @@ def _deletes_claims(stateful_set: Raw) -> bool:
     return bool(spec.get("volumeClaimTemplates")) and _claim_policy(spec, "whenDeleted") == "Delete"
 
 
-def _scales_claims_away(manifest: Raw, live: Raw) -> bool:
+def _scales_claims_away(manifest: Raw, live: Raw, manager: str) -> bool:
     spec = manifest.get("spec") or {}
     is_scaled_down = spec.get("replicas") is None and live["spec"].get("replicas", 1) > 1
-    # Admission may have set the stored policy, and would set it again.
-    policy = _claim_policy(spec, "whenScaled") or _claim_policy(live["spec"], "whenScaled")
+    policy = _claim_policy(spec, "whenScaled")
+    if policy is None and not is_only_applied_by(live, path_of("spec", _CLAIM_POLICY, "whenScaled"), manager):
+        policy = _claim_policy(live["spec"], "whenScaled")  # admission or another client may set it again
     return is_scaled_down and bool(spec.get("volumeClaimTemplates")) and policy == "Delete"
 
 
 def _claim_policy(spec: Raw, event: str) -> str | None:
-    return (spec.get("persistentVolumeClaimRetentionPolicy") or {}).get(event)
+    return (spec.get(_CLAIM_POLICY) or {}).get(event)
 
 
 def _allocations(service: Raw) -> set[object]:

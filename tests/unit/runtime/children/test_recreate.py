@@ -171,7 +171,7 @@ def scaled(selected, when_scaled="Delete", kind="StatefulSet", **spec):
         ({}, {}, 3, False),
         ({}, {"replicas": None}, 3, False),
         ({"when_scaled": "Retain"}, {}, 3, False),
-        ({}, {"when_scaled": None}, 3, False),
+        ({}, {"when_scaled": None}, 3, True),
         ({}, {"when_scaled": "Retain"}, 3, True),
         ({}, {"replicas": 2}, 3, True),
         ({}, {}, 1, True),
@@ -188,6 +188,14 @@ def test_a_scaled_workload_is_replaced_unless_it_would_delete_claims(
     scene.change(opkit.recreate(scaled("b", **new), propagation=propagation))
     assert bool(scene.deletions()) == is_replaced
     assert ("set replicas to 3, or whenScaled to Retain" in scene.error()) != is_replaced
+
+
+def test_another_clients_policy_for_claims_counts(scene):
+    op = scene.start(opkit.recreate(scaled("a", None)))
+    change = {"replicas": 3, "persistentVolumeClaimRetentionPolicy": {"whenScaled": "Delete"}}
+    op.modify(("statefulsets", "web"), {"spec": change})
+    scene.change(opkit.recreate(scaled("b", None)))
+    assert "would delete the other claims" in scene.error() and not scene.deletions()
 
 
 def test_an_exhausted_quota_names_the_children_that_use_it(scene):
