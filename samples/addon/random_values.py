@@ -19,7 +19,7 @@ def check_same(first: Iterable[Any], second: Iterable[Any]) -> None:
 
 
 def compared_fields(children: Iterable[Any]) -> dict[str, dict[str, Any]]:
-    """Return the manifests by kind and name. That of a create-only child is empty, because it is written once."""
+    """Return the manifests by type and name. That of a create-only child is empty, because it is written once."""
     manifests = {}
     for child in filter(None, children):
         manifest, is_create_only = child, False
@@ -27,7 +27,7 @@ def compared_fields(children: Iterable[Any]) -> dict[str, dict[str, Any]]:
             is_create_only |= isinstance(manifest, opkit.CreateOnly)
             manifest = manifest.body
         name = "/".join(filter(None, map(manifest["metadata"].get, ("namespace", "name"))))
-        manifests[f"{manifest['kind']} {name}"] = {} if is_create_only else manifest
+        manifests[f"{manifest['apiVersion']} {manifest['kind']} {name}"] = {} if is_create_only else manifest
     return manifests
 
 
