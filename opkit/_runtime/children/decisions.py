@@ -105,6 +105,13 @@ def _stays_kept(marks: Marks, options: ChildOptions) -> bool:
     return marks.keep is not None
 
 
+def would_undo_users_keep(marks: Marks, options: ChildOptions) -> bool:
+    """Return whether a user has given a child one of opkit's values of `opkit/keep`, which this write would remove."""
+    if not marks.has_foreign_keep or marks.keep is None or marks.synced_for not in _SAME_NAME:
+        return False
+    return not (_stays_kept(marks, options) or (marks.keep == RETAINED and options.is_retained))
+
+
 def _decide_detached(marks: Marks, options: ChildOptions, is_terminating: bool | None) -> WriteAction:
     """Decide on one of our children that would not be deleted with the owner."""
     is_unowned = marks.controller is Relation.NONE and marks.keep is None

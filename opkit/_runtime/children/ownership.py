@@ -19,7 +19,14 @@ from opkit._core.api.marks import (
 )
 from opkit._core.api.owner_references import controller_of, has_same_name, qualified_kind, references_of
 from opkit._runtime.apply.field_record import record_key
-from opkit._runtime.children.decisions import ChildOptions, PruneAction, WriteAction, decide_write, needs_origin
+from opkit._runtime.children.decisions import (
+    ChildOptions,
+    PruneAction,
+    WriteAction,
+    decide_write,
+    needs_origin,
+    would_undo_users_keep,
+)
 from opkit._runtime.children.inherited import with_opt_out
 from opkit._runtime.children.marks import (
     KEPT,
@@ -67,8 +74,7 @@ class Ownership:
     def marks_of(self, child: Raw, operator: str) -> Marks:
         """Read the marks of a stored child."""
         marks = read_marks(child, operator, self.owner, self.options.rules, self.manager)
-        is_as_listed = marks.keep == RETAINED and self.options.is_retained
-        if marks.has_foreign_keep and marks.keep in (RETAINED, RELEASED) and not is_as_listed:
+        if would_undo_users_keep(marks, self.options):
             marks.keep = KEPT  # unlike its field manager, this value shows in the cache and in a backup
         return marks
 

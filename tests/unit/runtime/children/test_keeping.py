@@ -323,11 +323,21 @@ def test_a_user_keeps_a_child_with_any_value(site, namespace, wrap, value, adopt
 
 
 @each_namespace
+def test_a_users_value_stays_if_no_sync_would_undo_it(site, namespace):
+    child = ("configmaps", "web", namespace)
+    site.sync(config(namespace, "a"))
+    site.op.modify(child, {"metadata": {"annotations": {"opkit/keep": "released"}}})
+    site.sync(config(namespace, "b"))
+    assert site.op.get(child).annotations["opkit/keep"] == "released"
+
+
+@each_namespace
 @each_wrapper
 def test_a_restore_does_not_turn_a_retained_child_into_a_released_one(site, namespace, wrap):
     child = ("configmaps", "web", namespace)
     site.sync(opkit.retain(wrap(config(namespace, "a"))))
     site.restore(child, "with its owner")
+    site.op.modify(child, {"metadata": {"labels": {"opkit/group": "earlier-name"}}})
     site.sync(opkit.retain(wrap(config(namespace, "a"))))
     site.sync(wrap(config(namespace, "a")))
     site.delete_owner()
