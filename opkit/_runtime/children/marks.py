@@ -255,10 +255,10 @@ def _add_managed_fields(marks: Marks, live: Raw, operator: str, manager: str, ui
     installers = managers_of_label(live, INSTALLATION_LABEL)
     marks.is_installation_restored = bool(installers) and not ours(installers)
     marks.synced_by = ours(labelers)
-    if labelers and (keepers := managers_of_annotation(live, KEEP_ANNOTATION)):
-        # The owner's kind never changes, so a restore or a renamed operator still has that annotation.
-        markers = labelers | managers_of_annotation(live, OWNER_KIND_ANNOTATION)
-        marks.has_foreign_keep = bool(keepers - markers - ours(keepers))
+    if marks.group is not None and (keepers := managers_of_annotation(live, KEEP_ANNOTATION)):
+        # A restore or a renamed operator has lost some of these to the operator's later writes, but not all.
+        markers = labelers | authors | managers_of_annotation(live, OWNER_KIND_ANNOTATION)
+        marks.has_foreign_keep = bool(markers and keepers - markers - ours(keepers))
     marks.attached_by = frozenset(managers_of_owner(live, uid))
     setters = [managers_of(live, owner_path(other["uid"])) for other in references_of(live) if other["uid"] != uid]
     marks.has_second_owner = any(names and names.isdisjoint(marks.synced_by | ours(authors)) for names in setters)

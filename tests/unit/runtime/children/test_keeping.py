@@ -6,6 +6,7 @@ import itertools
 import pytest
 
 import opkit
+from opkit._apiserver.writes.options import Options
 from tests.unit.runtime.children.test_restores import APPS, config, each_namespace, each_wrapper
 from tests.unit.workqueue.backends.group import Group
 
@@ -317,6 +318,20 @@ def test_a_user_keeps_a_child_with_any_value(site, namespace, wrap, value, adopt
     site.op.modify(child, {"metadata": {"annotations": {"opkit/keep": value}, **edit}})
     site.op.settle()
     site.restore(child, "alone")  # this loses the annotation's field manager
+    site.sync(wrap(config(namespace, "a")))
+    site.delete_owner()
+    assert site.op.exists(child)
+
+
+@each_namespace
+@each_wrapper
+def test_a_user_keeps_a_restored_child_before_its_first_sync(site, namespace, wrap):
+    child = ("configmaps", "web", namespace)
+    site.sync(wrap(config(namespace, "a")))
+    site.restore(child, "with its owner")
+    edit = {"metadata": {"annotations": {"opkit/keep": "retained"}}}
+    endpoint = site.op.store.endpoint_of(config())
+    site.op.store.patch(endpoint, "web", namespace, edit, "merge", Options(manager="kubectl-annotate"))
     site.sync(wrap(config(namespace, "a")))
     site.delete_owner()
     assert site.op.exists(child)
