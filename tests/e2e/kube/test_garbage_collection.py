@@ -225,11 +225,12 @@ def test_a_claim_keeps_its_protection_when_it_loses_its_owners_finalizer(site, r
     things = Things(api, unique("test"))
     api.post("/api/v1/namespaces", {"metadata": {"name": things.namespace}}).ok(201)
     spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
-    meta = {"name": "data", "finalizers": ["example.com/cleanup"]}
-    claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": meta, "spec": spec}
+    copies = False
 
     @opkit.reconcile(*THINGS, owns=["persistentvolumeclaims"], registry=registry)
     async def reconcile(body, cluster):
+        meta = {"name": "data", "finalizers": body.meta["finalizers"] if copies else ["example.com/cleanup"]}
+        claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": meta, "spec": spec}
         await (cluster.sync([claim]) if verb == "sync" else cluster.apply(claim, body))
 
     def finalizers_after_a_run():
@@ -240,6 +241,7 @@ def test_a_claim_keeps_its_protection_when_it_loses_its_owners_finalizer(site, r
         ]
 
     things.create("a")
-    assert finalizers_after_a_run() == ["example.com/cleanup", "kubernetes.io/pvc-protection"]
     opkit.finalizer(*THINGS, name="example.com/cleanup", registry=registry)(lambda: None)
+    assert finalizers_after_a_run() == ["example.com/cleanup", "kubernetes.io/pvc-protection"]
+    copies = True
     assert finalizers_after_a_run() == ["kubernetes.io/pvc-protection"]
