@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 
 from opkit._aliases.modules import export_legacy_names
-from opkit._workqueue.backend import (
+from opkit._sharedqueue.backend import (
     Claim,
     ClaimResult,
     Completion,
@@ -60,7 +60,7 @@ def postgres(url: str, *, name: str = "opkit") -> QueueBackend:
         settings.queue.strategy = opkit.shared_queue.postgres("postgresql://opkit@db/opkit")
     ```
     """
-    from opkit._workqueue.backends.postgres.backend import PostgresBackend
+    from opkit._sharedqueue.backends.postgres.backend import PostgresBackend
 
     return PostgresBackend(url, name=name)
 
@@ -79,7 +79,7 @@ def redis(url: str, *, name: str = "opkit") -> QueueBackend:
         settings.queue.strategy = opkit.shared_queue.redis("redis://redis:6379/0")
     ```
     """
-    from opkit._workqueue.backends.redis.backend import RedisBackend
+    from opkit._sharedqueue.backends.redis.backend import RedisBackend
 
     return RedisBackend(url, name=name)
 
@@ -93,7 +93,7 @@ def memory() -> QueueBackend:
     settings.queue.strategy = opkit.shared_queue.memory()
     ```
     """
-    from opkit._workqueue.backends.memory import MemoryBackend
+    from opkit._sharedqueue.backends.memory import MemoryBackend
 
     return MemoryBackend()
 

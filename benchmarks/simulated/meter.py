@@ -19,7 +19,7 @@ from unittest import mock
 from opkit._apiserver import topology
 from opkit._apiserver.cluster import SimulatedCluster
 from opkit._apiserver.storage.pages import ListPage
-from opkit._workqueue.backends.memory import MemoryBackend
+from opkit._sharedqueue.backends.memory import MemoryBackend
 from opkit.testing._recorder import Recorder
 
 # The methods of a shared queue that are one request to its database. In memory, none of them suspends.

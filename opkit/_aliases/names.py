@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 MODULES = {
-    "opkit._workqueue.backlog": "opkit._workqueue.backend",  # in pickled queue entries
+    "opkit._workqueue.backend": "opkit._sharedqueue.backend",  # in pickled queue entries
+    "opkit._workqueue.backlog": "opkit._sharedqueue.backend",  # likewise
     "opkit.backlog": "opkit.shared_queue",
     "opkit.choices": "opkit._core.config.settings",
     "opkit.cli": "opkit._cli",  # the console script of an editable install

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from opkit._runtime.manager.manager import Manager
     from opkit._runtime.manager.served_resource import ServedResource
     from opkit._runtime.webhooks.host import WebhookHost
-    from opkit._workqueue.queue_client import QueueClient
+    from opkit._sharedqueue.queue_client import QueueClient
 
 ResourceName = str | Collection[str] | type
 """A resource as decorators name it: a string such as `"deployments.apps"`, a tuple of its parts, or a typed class."""

@@ -1,7 +1,7 @@
 """Produce what the "0.4" defaults store, and the marks that protect one team's objects from another's."""
 
 import opkit
-from opkit._workqueue.backends.encoding import to_text
+from opkit._sharedqueue.backends.encoding import to_text
 from opkit.testing import FakeEventInjector
 from tests.compat.external import SHOP, Service, bucket_operator
 from tests.compat.objects import RECORDING_SEED, WIDGETS, dump

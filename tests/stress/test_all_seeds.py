@@ -13,9 +13,9 @@ from tests.unit.runtime.invariants import test_invariants as invariants
 from tests.unit.runtime.invariants import test_restores as restores
 from tests.unit.runtime.invariants import test_second_client as second_client
 from tests.unit.runtime.invariants import test_two_teams as two_teams
+from tests.unit.sharedqueue import test_randomized as shared_queue
 from tests.unit.testing import test_invariants as runtime
 from tests.unit.testing import test_random_faults as one_replica
-from tests.unit.workqueue.backends import test_randomized as shared_queue
 
 # The share of the invariants' further seeds that fits into `.ci/run full`.
 SHARE_IN_FULL_RUN = 0.25

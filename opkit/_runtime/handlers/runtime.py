@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from opkit._registry.predicates.kopf_state import KopfState
     from opkit._runtime.cache.store import WrittenBy
     from opkit._runtime.kopf.host import KopfHost
-    from opkit._workqueue.queue_client import QueueClient
+    from opkit._sharedqueue.queue_client import QueueClient
 
 T = TypeVar("T")
 

@@ -58,7 +58,7 @@ if TYPE_CHECKING:
     from opkit._leaderelection.election import Election
     from opkit._runtime.kopf.host import KopfHost
     from opkit._runtime.webhooks.host import WebhookHost
-    from opkit._workqueue.queue_client import QueueClient
+    from opkit._sharedqueue.queue_client import QueueClient
 
 _activity_logger = logging.getLogger("opkit.activities")
 
@@ -638,7 +638,7 @@ class Manager:
     def _make_queue_client(self) -> QueueClient:
         """Create the client of the shared queue."""
         from opkit._leaderelection.pod_identity import PodIdentity
-        from opkit._workqueue.queue_client import QueueClient
+        from opkit._sharedqueue.queue_client import QueueClient
 
         settings, rng = self.settings, self._random
         backend: Any = settings.queue.strategy

@@ -16,7 +16,7 @@ from opkit._runtime.sources.reader import SecondaryReader
 from opkit._workqueue.queue import InMemoryQueue, Queue
 
 if TYPE_CHECKING:
-    from opkit._workqueue.queue_client import QueueClient
+    from opkit._sharedqueue.queue_client import QueueClient
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -39,7 +39,7 @@ def choose_mode(settings: Settings, client: QueueClient | None, clock: Clock) ->
     if client is None:
         # The methods of a custom queue were validated when the plan was compiled.
         return Mode(lambda *_: InMemoryQueue(keeps_bodies=False) if isinstance(strategy, QueueStrategy) else strategy)
-    from opkit._workqueue.shared_queue import SharedQueue
+    from opkit._sharedqueue.shared_queue import SharedQueue
 
     def make_queue(kind: str, controller: str) -> Queue:
         return SharedQueue(client, clock, kind, controller, takes=role is not Role.WATCH)

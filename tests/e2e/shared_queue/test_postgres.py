@@ -10,8 +10,8 @@ from unittest.mock import patch
 import asyncpg
 import pytest
 
-from opkit._workqueue.backends.postgres import connections as postgres_connections
-from opkit._workqueue.backends.postgres import statements
+from opkit._sharedqueue.backends.postgres import connections as postgres_connections
+from opkit._sharedqueue.backends.postgres import statements
 from opkit.shared_queue import Completion, QueueBackendError, QueueBackendUnavailable, postgres
 from opkit.testing import QueueBackendConformance
 from opkit.testing._conformance.backends import (
@@ -299,6 +299,6 @@ class TestOpening(PostgresSuite):
 
 def test_missing_driver_error_says_what_to_install(monkeypatch):
     monkeypatch.setitem(sys.modules, "asyncpg", None)
-    monkeypatch.delitem(sys.modules, "opkit._workqueue.backends.postgres.connections")
+    monkeypatch.delitem(sys.modules, "opkit._sharedqueue.backends.postgres.connections")
     with pytest.raises(QueueBackendError, match=r"needs asyncpg: pip install asyncpg"):
         postgres("postgresql://localhost")

@@ -7,8 +7,8 @@ from urllib.parse import quote
 
 import pytest
 
-from opkit._workqueue.backends.postgres import session
-from opkit._workqueue.backends.postgres import url as postgres_url
+from opkit._sharedqueue.backends.postgres import session
+from opkit._sharedqueue.backends.postgres import url as postgres_url
 from opkit.shared_queue import Completion, QueueBackendError, from_url
 from opkit.testing._conformance.backends import entry, take, uids_of
 from opkit.testing._ports import free_port

@@ -10,8 +10,8 @@ import time
 import pytest
 
 import opkit.shared_queue
-from opkit._workqueue.backends.redis import connections
-from opkit._workqueue.backends.redis.backend import RedisBackend
+from opkit._sharedqueue.backends.redis import connections
+from opkit._sharedqueue.backends.redis.backend import RedisBackend
 from opkit.shared_queue import Completion, Counts, QueueBackendError, QueueBackendUnavailable
 from opkit.testing import QueueBackendConformance
 from opkit.testing._conformance.backends import AUDIT, KIND, LONG, WEB, entry, take, uids_of
@@ -357,8 +357,8 @@ def test_settings_that_can_lose_entries_cause_warnings(server, caplog):
 
 
 def test_missing_driver_error_says_what_to_install(monkeypatch):
-    monkeypatch.delattr("opkit._workqueue.backends.redis.connections")
-    monkeypatch.delitem(sys.modules, "opkit._workqueue.backends.redis.connections")
+    monkeypatch.delattr("opkit._sharedqueue.backends.redis.connections")
+    monkeypatch.delitem(sys.modules, "opkit._sharedqueue.backends.redis.connections")
     monkeypatch.setitem(sys.modules, "redis.asyncio", None)
     with pytest.raises(QueueBackendError, match=r"pip install redis"):
         opkit.shared_queue.redis("redis://127.0.0.1")

@@ -126,13 +126,15 @@ def test_a_subclass_can_give_a_legacy_setting_another_default():
     assert queue.hold == queue.visibility_timeout == 60
 
 
-def test_an_entry_that_was_pickled_with_the_legacy_names_loads():
+@pytest.mark.parametrize("module", [b"_workqueue.backlog", b"_workqueue.backend"])
+def test_an_entry_that_was_pickled_with_the_legacy_names_loads(module):
     entry = opkit.backlog.Entry("webs", "web", None, "one", Request("uid", 0.0, MANUAL, low_priority=True), 2)
     text = pickle.dumps(entry, 2)
     for new, old in ((b"low_priority", b"listed"), (b"expirations", b"returns")):
         text = text.replace(len(new).to_bytes(4, "little") + new, len(old).to_bytes(4, "little") + old)
-    loaded = pickle.loads(text.replace(b"_workqueue.backend", b"_workqueue.backlog"))
-    assert b"listed" in text and (loaded.expirations, loaded.request.low_priority) == (2, True)
+    text = text.replace(b"_sharedqueue.backend", module)
+    loaded = pickle.loads(text)
+    assert module in text and b"listed" in text and (loaded.expirations, loaded.request.low_priority) == (2, True)
 
 
 def test_a_handler_gets_the_fencing_token_by_either_name(replicas):

@@ -5,7 +5,7 @@ import json
 import pytest
 from opkit.backlog import Place
 
-from opkit._workqueue.backends.encoding import from_text, to_text
+from opkit._sharedqueue.backends.encoding import from_text, to_text
 from tests.compat import each_release, read_json
 from tests.compat.queues import CONTROLLER, RESOURCE, describe
 

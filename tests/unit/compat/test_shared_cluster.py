@@ -2,7 +2,7 @@
 
 import pytest
 
-from opkit._workqueue.backends.encoding import from_text
+from opkit._sharedqueue.backends.encoding import from_text
 from tests.compat import each_release_with, read_json
 from tests.compat.external import SHOP, Service, bucket_operator
 from tests.compat.objects import restore

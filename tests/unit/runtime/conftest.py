@@ -8,7 +8,7 @@ import pytest
 import opkit
 from opkit.testing._virtual_time import VirtualLoop
 from tests.unit.leaderelection.operators.test_ring import sharded
-from tests.unit.workqueue.backends.group import Group
+from tests.unit.sharedqueue.group import Group
 
 
 @pytest.fixture

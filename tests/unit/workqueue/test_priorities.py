@@ -11,11 +11,11 @@ import opkit
 from opkit._cli.explain import _controller_state
 from opkit._endpoints.status.controllers import snapshots
 from opkit._endpoints.status.objects import row
-from opkit._workqueue.backends.memory import MemoryBackend
+from opkit._sharedqueue.backends.memory import MemoryBackend
 from opkit.queue import InMemoryQueue
 from tests.support.sizes import IS_FULL
 from tests.unit.leaderelection.operators.test_ring import sharded
-from tests.unit.workqueue.backends.group import Group, settings
+from tests.unit.sharedqueue.group import Group, settings
 
 WEBAPPS = ("example.com", "v1", "webapps")
 OWNED = ["configmaps", "services", "deployments.apps"]

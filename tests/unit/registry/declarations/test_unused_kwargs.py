@@ -3,7 +3,7 @@
 import pytest
 
 import opkit
-from tests.unit.workqueue.backends.group import Group
+from tests.unit.sharedqueue.group import Group
 
 pydantic = pytest.importorskip("pydantic")
 

@@ -8,7 +8,7 @@ import pytest
 import opkit
 from opkit._apiserver.writes.options import Options
 from tests.unit.runtime.children.test_restores import APPS, config, each_namespace, each_wrapper
-from tests.unit.workqueue.backends.group import Group
+from tests.unit.sharedqueue.group import Group
 
 CLAIM = {
     "apiVersion": "v1",

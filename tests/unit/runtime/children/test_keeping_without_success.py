@@ -9,7 +9,7 @@ import opkit
 from tests.support.defaults import DEFAULTS
 from tests.unit.runtime.children.test_keeping import CLAIM
 from tests.unit.runtime.children.test_shapes import APPS, deployment, manifest
-from tests.unit.workqueue.backends.group import Group
+from tests.unit.sharedqueue.group import Group
 
 pytestmark = pytest.mark.rule("7.39")
 

@@ -10,7 +10,7 @@ from opkit._runtime.sources.reader import SecondaryReader
 from opkit.testing import FakeEventInjector
 from opkit.testing._connection import ProcessConnection
 from opkit.testing._gates import Gates
-from tests.unit.workqueue.backends.group import Member
+from tests.unit.sharedqueue.group import Member
 
 APPS = ("example.com", "v1", "apps")
 

@@ -4,7 +4,7 @@ import pytest
 
 import opkit
 from tests.support.work import count_listed_objects
-from tests.unit.workqueue.backends.group import Group, settings
+from tests.unit.sharedqueue.group import Group, settings
 
 pytestmark = pytest.mark.rule("13.15")
 

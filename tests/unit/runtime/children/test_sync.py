@@ -13,7 +13,7 @@ from kubernetes import client
 import opkit
 from opkit.testing._crds import permissive_crd
 from tests.support.sizes import seeds
-from tests.unit.workqueue.backends.group import Group, settings
+from tests.unit.sharedqueue.group import Group, settings
 
 APPS = ("example.com", "v1", "apps")
 LABEL = "opkit/group"

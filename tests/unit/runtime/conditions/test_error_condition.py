@@ -10,7 +10,7 @@ import pytest
 import opkit
 from opkit._apiserver.writes.options import Options
 from tests.unit.runtime.conditions.test_conditions import without_subresource
-from tests.unit.workqueue.backends.group import Group
+from tests.unit.sharedqueue.group import Group
 
 WEBAPPS = ("example.com", "v1", "webapps")
 EXACT = opkit.Retry(initial=10, jitter=0)

@@ -13,7 +13,7 @@ from opkit.errors import RegistrationError
 from tests.support.kstatus import condition, health, kstatus
 from tests.unit.runtime.conditions.test_conditions import without_subresource
 from tests.unit.runtime.conditions.test_error_condition import EVERY_CHANGE, OTHER, Spec, Status, change, said
-from tests.unit.workqueue.backends.group import Group
+from tests.unit.sharedqueue.group import Group
 
 APPS = "apps.v1.example.com"
 THRICE = opkit.Retry(initial=10, jitter=0, attempts=3)

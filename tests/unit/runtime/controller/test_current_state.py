@@ -8,7 +8,7 @@ import pytest
 import opkit
 from opkit._core.config.settings import Role
 from tests.unit.leaderelection.operators.test_ring import sharded
-from tests.unit.workqueue.backends.group import Group
+from tests.unit.sharedqueue.group import Group
 
 BUCKETS = ("example.com", "v1", "buckets")
 

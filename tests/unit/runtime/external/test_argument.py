@@ -12,7 +12,7 @@ from tests.unit.leaderelection.operators.test_ring import sharded
 from tests.unit.runtime.external.support import (
     APPS,
 )
-from tests.unit.workqueue.backends.group import Group
+from tests.unit.sharedqueue.group import Group
 
 
 @pytest.fixture(params=["async", "plain"])

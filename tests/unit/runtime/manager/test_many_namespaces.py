@@ -16,7 +16,9 @@ def count_runtime_calls(action):
     with cProfile.Profile() as profile:
         action()
     files = [(getattr(entry.code, "co_filename", ""), entry.callcount) for entry in profile.getstats()]
-    return sum(count for file, count in files if "_runtime" in file or "_workqueue" in file)
+    return sum(
+        count for file, count in files if any(part in file for part in ("_runtime", "_workqueue", "_sharedqueue"))
+    )
 
 
 @pytest.fixture

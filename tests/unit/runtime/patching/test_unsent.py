@@ -6,7 +6,7 @@ import pydantic
 import pytest
 
 import opkit
-from tests.unit.workqueue.backends.group import Group
+from tests.unit.sharedqueue.group import Group
 
 pytestmark = pytest.mark.rule("7.28")
 

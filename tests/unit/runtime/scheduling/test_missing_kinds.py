@@ -6,7 +6,7 @@ import pytest
 
 import opkit
 from tests.unit.leaderelection.operators.test_ring import sharded
-from tests.unit.workqueue.backends.group import Group
+from tests.unit.sharedqueue.group import Group
 
 pytestmark = pytest.mark.rule("13.6")
 

@@ -6,7 +6,7 @@ import pytest
 
 import opkit
 from tests.support.work import count_calls, count_listed_objects
-from tests.unit.workqueue.backends.group import Group
+from tests.unit.sharedqueue.group import Group
 
 APPS = "apps.v1.example.com"
 PROVIDERS = "providers.v1.example.com"

@@ -6,7 +6,7 @@ import pytest
 
 import opkit
 from tests.support.sizes import seeds
-from tests.unit.workqueue.backends.group import Group
+from tests.unit.sharedqueue.group import Group
 
 APPS = ("example.com", "v1", "apps")
 CRDS = "customresourcedefinitions"

@@ -10,7 +10,7 @@ from opkit._core.api.selector import LabelSelector
 from tests.support.sizes import seeds
 from tests.unit.leaderelection.operators.test_ring import sharded
 from tests.unit.runtime.sources.test_references import APPS, relabel, seen, triggered_by
-from tests.unit.workqueue.backends.group import Group
+from tests.unit.sharedqueue.group import Group
 
 pytestmark = pytest.mark.rule("13.31")
 

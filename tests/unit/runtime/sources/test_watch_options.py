@@ -7,7 +7,7 @@ import pytest
 import opkit
 from opkit.testing._connection import ProcessConnection
 from tests.unit.runtime.sources.test_references import triggered_by
-from tests.unit.workqueue.backends.group import Group
+from tests.unit.sharedqueue.group import Group
 
 APPS = ("example.com", "v1", "apps")
 LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"

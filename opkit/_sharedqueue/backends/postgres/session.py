@@ -10,7 +10,7 @@ from typing import Any
 
 import asyncpg
 
-from opkit._workqueue.backends.postgres.url import PostgresTarget, unreadable
+from opkit._sharedqueue.backends.postgres.url import PostgresTarget, unreadable
 from opkit.errors import QueueBackendError
 
 _NEXT_HOST = (OSError, asyncpg.CannotConnectNowError, asyncpg.TargetServerAttributeNotMatched)

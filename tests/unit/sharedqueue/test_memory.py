@@ -1,6 +1,6 @@
 """Test the in-memory backend against the conformance suite."""
 
-from opkit._workqueue.backends.memory import Data, MemoryBackend
+from opkit._sharedqueue.backends.memory import Data, MemoryBackend
 from opkit.testing import QueueBackendConformance
 
 

@@ -16,7 +16,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple, TypeVar
 
-from opkit._workqueue.backend import (
+from opkit._sharedqueue.backend import (
     Claim,
     ClaimResult,
     Completion,
@@ -27,8 +27,8 @@ from opkit._workqueue.backend import (
     after_expiry,
     merge_entries,
 )
-from opkit._workqueue.backends.encoding import from_text, to_text
-from opkit._workqueue.backends.postgres import statements as sql
+from opkit._sharedqueue.backends.encoding import from_text, to_text
+from opkit._sharedqueue.backends.postgres import statements as sql
 from opkit.errors import QueueBackendError
 
 T = TypeVar("T")
@@ -65,7 +65,7 @@ class PostgresBackend:
 
     def __init__(self, url: str, *, name: str = "opkit") -> None:
         try:
-            from opkit._workqueue.backends.postgres.connections import PostgresConnections
+            from opkit._sharedqueue.backends.postgres.connections import PostgresConnections
         except ModuleNotFoundError:
             raise QueueBackendError("a queue in PostgreSQL needs asyncpg: pip install asyncpg") from None
         if not 0 < len(name.encode()) < 64:

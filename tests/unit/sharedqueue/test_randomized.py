@@ -8,7 +8,7 @@ import pytest
 import opkit
 from opkit import Registry, Settings
 from tests.support.sizes import seeds
-from tests.unit.workqueue.backends.group import Group
+from tests.unit.sharedqueue.group import Group
 
 NAMES = [f"s{number}" for number in range(8)]
 

@@ -30,9 +30,9 @@ from redis.exceptions import (
 )
 
 from opkit._aliases.loggers import renamed_logger
-from opkit._workqueue.backend import WritesRejectedError
-from opkit._workqueue.backends.redis import url as redis_url
-from opkit._workqueue.backends.redis.scripts import FORMAT, SCRIPT, UNKNOWN_FORMAT
+from opkit._sharedqueue.backend import WritesRejectedError
+from opkit._sharedqueue.backends.redis import url as redis_url
+from opkit._sharedqueue.backends.redis.scripts import FORMAT, SCRIPT, UNKNOWN_FORMAT
 from opkit.errors import QueueBackendError, QueueBackendUnavailable
 
 logger = renamed_logger("opkit.shared_queue")

@@ -16,10 +16,10 @@ from typing import Any
 
 import asyncpg
 
-from opkit._workqueue.backend import WritesRejectedError
-from opkit._workqueue.backends.postgres import session
-from opkit._workqueue.backends.postgres import statements as sql
-from opkit._workqueue.backends.postgres import url as postgres_url
+from opkit._sharedqueue.backend import WritesRejectedError
+from opkit._sharedqueue.backends.postgres import session
+from opkit._sharedqueue.backends.postgres import statements as sql
+from opkit._sharedqueue.backends.postgres import url as postgres_url
 from opkit.errors import QueueBackendError, QueueBackendUnavailable
 
 TIMEOUT = 10.0

@@ -19,7 +19,7 @@ from opkit._aliases.loggers import renamed_logger
 from opkit._core.counters import BackendCounters
 from opkit._core.timing.clock import Clock
 from opkit._leaderelection.leader_state import LeaderState
-from opkit._workqueue.backend import (
+from opkit._sharedqueue.backend import (
     MAX_EXPIRIES,
     Claim,
     ClaimResult,
@@ -29,7 +29,7 @@ from opkit._workqueue.backend import (
     WritesRejectedError,
     shift_times,
 )
-from opkit._workqueue.outbox import CompletionBuffer, Outbox
+from opkit._sharedqueue.outbox import CompletionBuffer, Outbox
 from opkit.errors import QueueBackendError, QueueBackendUnavailable
 
 logger = renamed_logger("opkit.shared_queue")

@@ -4,8 +4,8 @@ import os
 
 import pytest
 
-from opkit._workqueue.backends.postgres import url as postgres_url
-from opkit._workqueue.backends.redis import url as redis_url
+from opkit._sharedqueue.backends.postgres import url as postgres_url
+from opkit._sharedqueue.backends.redis import url as redis_url
 from opkit.shared_queue import QueueBackendError, from_url
 
 

@@ -13,7 +13,7 @@ import json
 from json.encoder import encode_basestring as quoted
 
 from opkit._core.reconcile.triggers import Trigger
-from opkit._workqueue.backend import Entry, EntryKey
+from opkit._sharedqueue.backend import Entry, EntryKey
 from opkit._workqueue.requests import Request
 
 _read = json.JSONDecoder().raw_decode

@@ -15,7 +15,7 @@ import math
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 
-from opkit._workqueue.backend import (
+from opkit._sharedqueue.backend import (
     Claim,
     ClaimResult,
     Completion,
@@ -26,7 +26,7 @@ from opkit._workqueue.backend import (
     after_expiry,
     merge_entries,
 )
-from opkit._workqueue.backends.encoding import from_text, to_text
+from opkit._sharedqueue.backends.encoding import from_text, to_text
 from opkit.errors import QueueBackendError
 
 _BATCH = 500
@@ -104,7 +104,7 @@ class RedisBackend:
 
     def __init__(self, url: str, *, name: str = "opkit") -> None:
         try:
-            from opkit._workqueue.backends.redis.connections import RedisConnections
+            from opkit._sharedqueue.backends.redis.connections import RedisConnections
         except ImportError:
             raise QueueBackendError("a queue in Redis needs redis-py: pip install redis") from None
         if not name or "}" in name:

@@ -12,7 +12,7 @@ import asyncio
 from collections.abc import Callable
 
 from opkit._core.timing.clock import Clock
-from opkit._workqueue.backend import Completion, Entry, EntryKey, QueueBackend, merge_entries, shift_times
+from opkit._sharedqueue.backend import Completion, Entry, EntryKey, QueueBackend, merge_entries, shift_times
 from opkit._workqueue.queue import Added
 
 # The maximum batch size. Larger batches would block the backend's other clients.

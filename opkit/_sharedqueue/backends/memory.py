@@ -14,7 +14,7 @@ import uuid
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 
-from opkit._workqueue.backend import (
+from opkit._sharedqueue.backend import (
     Claim,
     ClaimResult,
     Completion,

@@ -8,11 +8,11 @@ import opkit
 from opkit import Registry
 from opkit._core.config.settings import Role
 from opkit._core.timing.clock import LoopClock
-from opkit._workqueue.outbox import CompletionBuffer
+from opkit._sharedqueue.outbox import CompletionBuffer
 from opkit.errors import QueueBackendError, QueueBackendUnavailable
 from opkit.shared_queue import Claim, Completion
 from opkit.testing._conformance.backends import entry
-from tests.unit.workqueue.backends.group import Group, add, settings
+from tests.unit.sharedqueue.group import Group, add, settings
 
 
 def fail_once(backend, name, error):

@@ -4,7 +4,7 @@ import pytest
 
 import opkit
 from opkit import Registry
-from tests.unit.workqueue.backends.group import Group, Runs
+from tests.unit.sharedqueue.group import Group, Runs
 
 
 @pytest.fixture

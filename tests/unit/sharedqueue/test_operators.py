@@ -10,7 +10,7 @@ from opkit import Registry, Retry
 from opkit._core.config.settings import Role
 from opkit._endpoints.health import Phase, check, readiness
 from opkit._endpoints.trigger_server import trigger
-from tests.unit.workqueue.backends.group import Group, add, settings
+from tests.unit.sharedqueue.group import Group, add, settings
 
 
 @pytest.mark.rule("19.7")

@@ -8,7 +8,7 @@ import weakref
 
 from opkit import Settings
 from opkit._core.config.settings import Role
-from opkit._workqueue.backends.memory import Data, MemoryBackend
+from opkit._sharedqueue.backends.memory import Data, MemoryBackend
 from opkit.testing import FakeEventInjector
 from opkit.testing._connection import ProcessConnection
 from opkit.testing._gates import Gates

@@ -7,8 +7,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from opkit._core.reconcile.triggers import Trigger
-from opkit._workqueue.backend import Entry
-from opkit._workqueue.backends.encoding import from_text, to_text
+from opkit._sharedqueue.backend import Entry
+from opkit._sharedqueue.backends.encoding import from_text, to_text
 from opkit._workqueue.requests import Request
 
 numbers = st.integers(1, 2**53)
