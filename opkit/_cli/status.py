@@ -84,6 +84,8 @@ def _headline(operator: dict[str, Any]) -> Iterator[str]:
     shards = operator.get("leadership") or {}
     if shards.get("divided") not in (None, shards.get("slots")):
         yield f"It has {shards['slots']} of {shards['divided']} shards, and shows only their runs and failures."
+    if operator.get("is_worker"):  # older operators don't send it
+        yield "It is a worker, and shows only its own runs. A watcher lists the failing objects."
     if hosted := operator.get("kopf_handlers"):  # older operators don't send it
         yield f"It hosts {hosted} kopf handler{'' if hosted == 1 else 's'}."
     if operator["lag"] >= _LATE:

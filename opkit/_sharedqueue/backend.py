@@ -116,6 +116,7 @@ def shift_times(entry: Entry, by: float) -> Entry:
         edit_delay=original.edit_delay,
         failed_at=None if original.failed_at is None else original.failed_at + by,
         edited_runs=original.edited_runs,
+        failure=original.failure,
     )
     request.requested = original.requested + by
     return Entry(entry.resource, entry.controller, entry.namespace, entry.name, request, entry.expirations)

@@ -8,11 +8,12 @@ and reconciles are cancelled before another worker can take over.
 from __future__ import annotations
 
 import asyncio
+import collections
 import contextlib
 import functools
 import inspect
 import math
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from typing import Any, Protocol, TypeVar
 
 from opkit._aliases.loggers import renamed_logger
@@ -30,6 +31,7 @@ from opkit._sharedqueue.backend import (
     shift_times,
 )
 from opkit._sharedqueue.outbox import CompletionBuffer, Outbox
+from opkit._workqueue.requests import Request
 from opkit.errors import QueueBackendError, QueueBackendUnavailable
 
 logger = renamed_logger("opkit.shared_queue")
@@ -45,6 +47,9 @@ _MAINTENANCE_INTERVAL = 5.0
 
 # Seconds between counts of the queue's entries.
 _COUNTS = 15.0
+
+# The maximum number of failing objects to list. An outage can make all of them fail.
+_MAX_FAILURES = 10_000
 
 # Minimum seconds between warnings about a flapping backend.
 _WARNING_INTERVAL = 60.0
@@ -115,6 +120,12 @@ class QueueClient:
         self._take: Callable[..., Awaitable[ClaimResult]] = backend.take
         self.splits_priorities = "low_limit" in inspect.signature(backend.take).parameters
         """Whether the backend can be asked for each priority separately. A custom backend may lack that."""
+        self._list_failed: Callable[[int], Awaitable[Sequence[Entry]]] | None = getattr(backend, "failed_entries", None)
+        self.lists_failures = self._list_failed is not None
+        """Whether the backend can list the entries of failing objects. A custom backend may lack that."""
+        self.failure_listeners: dict[tuple[str, str], Callable[[Sequence[Request], float], None]] = {}
+        """By resource and controller: what gets the failing objects' requests, and the time that the list covers."""
+        self._is_counted = False
         self._clock = clock
         self._leader_state = leader_state
         self._hold = hold
@@ -316,6 +327,11 @@ class QueueClient:
         """Return whether this process adds entries to the shared queue: it has watches, and is not a standby."""
         return self._watches and self._leader_state.is_open
 
+    @property
+    def has_counts(self) -> bool:
+        """Return whether the last count of the queue's entries has succeeded, and no outage has begun since."""
+        return self._is_counted and not self.error
+
     def has(self, hold: Claim) -> bool:
         """Return whether this worker's claim on a queue entry is still active."""
         return self._holds.get((hold.entry.resource, hold.entry.request.key)) is hold
@@ -367,10 +383,25 @@ class QueueClient:
         Count the shared queue's entries for metrics, then sleep until the next count: longer, if this one was slow.
         """
         begun = self._clock.now()
-        with contextlib.suppress(QueueBackendUnavailable):  # the other loops log the outage
+        try:
             counts = await self._backend.counts()
             self._stats.counts = {place: (one.due, one.scheduled, one.claimed) for place, one in counts.items()}
+            await self._report_failures(begun - _COUNTS)  # this process's newest results may not be stored yet
+            self._is_counted = True
+        except Exception as error:
+            self._is_counted = False
+            if not isinstance(error, QueueBackendUnavailable):  # the other loops log an outage
+                raise
         await self._clock.sleep(max(_COUNTS, 100 * (self._clock.now() - begun)))
+
+    async def _report_failures(self, since: float) -> None:
+        if self._list_failed is None:
+            return
+        failed = collections.defaultdict(list)
+        for entry in await self._list_failed(_MAX_FAILURES):
+            failed[entry.resource, entry.controller].append(shift_times(entry, self._clock.now()).request)
+        for place, listener in self.failure_listeners.items():
+            listener(failed[place], since)
 
     async def _extend(self) -> None:
         sent, holds = self._leader_state.now(), list(self._holds.values())

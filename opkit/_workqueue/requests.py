@@ -94,6 +94,14 @@ class Request:
     """For a retry that edits may bring forward: the time when the failed reconcile ended."""
     edited_runs: int = 0
     """For a retry: the number of consecutive failed reconciles that may have followed the handler's own edit."""
+    failure: str | None = None
+    """In a shared queue: the error message of the object's last reconcile, if that has failed."""
+
+    def __setstate__(self, state: tuple[dict[str, object] | None, dict[str, object]]) -> None:
+        """Load a pickled request, which lacks the fields that are newer than the release that stored it."""
+        Request.__init__(self, "", 0.0, RESYNC_ONLY)
+        for name, value in {**(state[0] or {}), **state[1]}.items():
+            setattr(self, name, value)
 
     @property
     def in_backoff(self) -> bool:
@@ -160,6 +168,8 @@ def merge(waiting: Request, arriving: Request) -> bool:
     waiting.reset_backoff = waiting.reset_backoff or arriving.reset_backoff
     if arriving.edit_delay is not None:
         waiting.edit_delay = min(arriving.edit_delay, waiting.edit_delay or math.inf)
+    if arriving.failure is not None:
+        waiting.failure = arriving.failure
     if arriving.body is not None:
         waiting.body = arriving.body
     return waiting.due < before

@@ -233,6 +233,9 @@ ALL = (
         "taken over the object.",
     ),
     Family(
+        "opkit_backlog_up", "gauge", "1 if this process can use the shared (Redis or PostgreSQL) queue, otherwise 0."
+    ),
+    Family(
         "opkit_backlog_waiting",
         "gauge",
         "Number of reconcile requests waiting in the shared (Redis or PostgreSQL) queue, by `state`: "

@@ -18,7 +18,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
 from opkit._core.api.body import identity, metadata
-from opkit._core.config.settings import LeaderElectionMode
+from opkit._core.config.settings import LeaderElectionMode, Role
 from opkit._core.counters import ControllerCounters, Histogram
 from opkit._core.reconcile.triggers import Trigger
 from opkit._endpoints.metrics.families import ALL, Family
@@ -128,12 +128,26 @@ def _controller_gauges(operator: Operator, hosted: HostedSnapshot | None) -> Ite
             limit = hosted.host.settings.queueing.worker_limit or math.inf
         yield "controller_runtime_max_concurrent_reconciles", (name,), limit
         yield "controller_runtime_active_workers", (name,), len(running)
-        yield "workqueue_depth", (*queue, "0"), one.depth() if one is not None else 0
+        if (depth := _depth(operator, one)) is not None:
+            yield "workqueue_depth", (*queue, "0"), depth
         yield "workqueue_unfinished_work_seconds", queue, sum(running)
         yield "workqueue_longest_running_processor_seconds", queue, max(running, default=0.0)
         yield "opkit_objects_throttled", (name,), len(one.controller.throttle.waiting) if one is not None else 0
-        for trigger, count in scheduled.items():
-            yield "opkit_requests_scheduled", (name, trigger), count
+        if one is None or operator._internals.queue_client is None:  # a shared queue is not counted by trigger
+            yield from (("opkit_requests_scheduled", (name, trigger), count) for trigger, count in scheduled.items())
+
+
+def _depth(operator: Operator, snapshot: ControllerSnapshot | None) -> int | None:
+    """Count a controller's due reconcile requests, or return `None` if this process does not know them."""
+    if snapshot is None:
+        return 0
+    if (queue_client := operator._internals.queue_client) is None:
+        return snapshot.depth()
+    if not (queue_client.puts and queue_client.has_counts):
+        return None
+    place = snapshot.served.resource.kind_name, snapshot.controller.name
+    due, _, _ = operator._internals.counters.shared_queue.counts.get(place, (0, 0, 0))
+    return due + snapshot.depth()
 
 
 def _scheduled(snapshot: ControllerSnapshot | None) -> dict[str, int]:
@@ -148,7 +162,8 @@ def _scheduled(snapshot: ControllerSnapshot | None) -> dict[str, int]:
 def _resources(operator: Operator, hosted: HostedSnapshot | None) -> Iterator[_Reading]:
     """Yield the metrics of cached objects and of watches. An object watched in several API versions counts once."""
     kinds: dict[str, list[ServedResource]] = collections.defaultdict(list)
-    for served in operator._internals.resources():
+    is_worker = operator.settings.queue.role is Role.WORK  # it sees an object only during a run
+    for served in () if is_worker else operator._internals.resources():
         kinds[served.resource.kind_name].append(served)
     active: dict[str, list[KopfObject]] = {one.kind_name: [] for one in hosted.host.resources()} if hosted else {}
     for one in hosted.active if hosted is not None else ():
@@ -172,10 +187,19 @@ def _objects(
     if resources:  # kopf has no cache
         uids = (uid for served in resources for store in served.stores.values() for uid in store)
         yield "opkit_objects", (name,), resources[0].count() if len(resources) == 1 else len(set(uids))
+    if resources and operator.settings.queue.role is not Role.WATCH:
         yield "opkit_objects_invalid", (name,), len({uid for served in resources for uid in served.invalid()})
-    yield "opkit_objects_failing", (name,), len(failing)
+    if not resources or _knows_failures(operator):
+        yield "opkit_objects_failing", (name,), len(failing)
     yield "opkit_objects_terminating", (name,), len(terminating)
     yield "opkit_oldest_terminating_seconds", (name,), _since(min(terminating.values(), default=None), operator)
+
+
+def _knows_failures(operator: Operator) -> bool:
+    """Return whether this process knows the failing objects, from a shared queue or else from its own runs."""
+    if (queue_client := operator._internals.queue_client) is not None and queue_client.lists_failures:
+        return queue_client.has_counts
+    return operator.settings.queue.role is Role.ALL
 
 
 def _since(stamp: str | None, operator: Operator) -> float:
@@ -259,7 +283,8 @@ def _shared_queue(operator: Operator) -> Iterator[_Reading]:
     if (queue_client := operator._internals.queue_client) is None:
         return
     stats = operator._internals.counters.shared_queue
-    for place, counts in sorted(stats.counts.items()):
+    yield "opkit_backlog_up", (), int(not queue_client.error)
+    for place, counts in sorted(stats.counts.items()) if queue_client.has_counts else ():
         due, scheduled, held = counts
         yield "opkit_backlog_waiting", (*place, "due"), due
         yield "opkit_backlog_waiting", (*place, "scheduled"), scheduled

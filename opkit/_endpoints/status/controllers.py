@@ -101,7 +101,8 @@ class ControllerSnapshot:
     def request(self, uid: str) -> Request | None:
         """Return the running or queued reconcile request for an object, if any."""
         waiting = (work.queue.get(uid) for work in self._queues)
-        return self.running.get(uid) or next(filter(None, waiting), None)
+        found, failures = self.running.get(uid) or next(filter(None, waiting), None), self.controller.shared_failures
+        return found or (failures.requests.get(uid) if failures is not None else None)
 
     def state_of(self, request: Request) -> ObjectState:
         if request.key in self.running:

@@ -75,6 +75,7 @@ def _operator(operator: Operator, started_at: float, lag: float) -> dict[str, An
         "uptime": round(operator.clock.now() - started_at, 3),
         "lag": round(lag, 4),
         "kopf_handlers": len(hosted),
+        "is_worker": operator.settings.queue.role is Role.WORK,
     }
 
 

@@ -16,6 +16,7 @@ from opkit._core.reconcile.report import Outcome, Report, Subject
 from opkit._runtime.controller.current_state import CurrentState
 from opkit._runtime.controller.reporter import Reporter
 from opkit._runtime.controller.results import Results
+from opkit._runtime.controller.shared_failures import SharedFailures
 from opkit._runtime.resource.selection import ControllerSelector
 from opkit._runtime.resource.tracking import ObjectTracker
 from opkit._runtime.writer.writer import ObjectGone, Writer
@@ -56,6 +57,7 @@ class UncachedReader:
         selector: ControllerSelector,
         tracker: ObjectTracker,
         results: Results,
+        failures: SharedFailures,
         reporter: Reporter,
         writer: Writer,
         now: Callable[[], float],
@@ -67,6 +69,7 @@ class UncachedReader:
         self._selector = selector
         self._tracker = tracker
         self._results = results
+        self._failures = failures
         self._reporter = reporter
         self._writer = writer
         self._now = now
@@ -77,7 +80,7 @@ class UncachedReader:
         request.
         """
         if request.key in self._selector.store:
-            return await self._serve(request)
+            return self._failures.attach(request.key, await self._serve(request))
         raw = await self._read(request)
         if isinstance(raw, dict):
             request.due = self._now() + _WATCH_LAG
@@ -117,6 +120,7 @@ class UncachedReader:
         )
         again = await self._results.settle(request, report)
         self._reporter.on_run(request, report, again, self._now())
+        again = self._failures.attach(request.key, again)
         self._results.forget(request.key)
         return again
 
@@ -134,7 +138,7 @@ class WorkerReader(UncachedReader):
             return raw
         self._selector.store.insert(raw)
         try:
-            return await self._serve(request)
+            return self._failures.attach(request.key, await self._serve(request))
         finally:
             self._forget(raw)
 

@@ -25,6 +25,7 @@ from opkit._runtime.controller.finalizer_calls import FinalizerCalls
 from opkit._runtime.controller.loop_warnings import LoopWarnings
 from opkit._runtime.controller.results import Results
 from opkit._runtime.controller.selector_exit import SelectorExit
+from opkit._runtime.controller.shared_failures import SharedFailures
 from opkit._runtime.handlers.secondaries import Secondaries
 from opkit._runtime.resource.caches import Caches
 from opkit._runtime.resource.finalizers import Finalizers
@@ -57,6 +58,7 @@ class Controller:
     protections: Protections
     finalizer_calls: FinalizerCalls
     results: Results
+    shared_failures: SharedFailures | None
     throttle: Throttle
     deletions: DeleteQueue | None
     loop_warnings: LoopWarnings

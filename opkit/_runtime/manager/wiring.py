@@ -41,6 +41,7 @@ from opkit._runtime.controller.results import Results
 from opkit._runtime.controller.run_spans import traced
 from opkit._runtime.controller.runner import Runner
 from opkit._runtime.controller.selector_exit import SelectorExit
+from opkit._runtime.controller.shared_failures import SharedFailures
 from opkit._runtime.controller.terminating import TerminatingRuns
 from opkit._runtime.controller.throttle_events import ThrottleEvents
 from opkit._runtime.handlers.children_finalizer import children_finalizer
@@ -428,7 +429,10 @@ class Wiring:
             flush_client_writes=runtime.flush_client_writes,
             now=now,
         ).serve
-        if mode.uncached_reader is not None:
+        shared_failures = None
+        if mode.uncached_reader is not None and runtime.queue_client is not None:
+            shared_failures = SharedFailures(results, selector, selection, now)
+            runtime.queue_client.failure_listeners[resource.current.kind_name, plan.name] = shared_failures.update
             controller_queue.serve = mode.uncached_reader(
                 controller_queue.serve,
                 name=plan.name,
@@ -436,6 +440,7 @@ class Wiring:
                 selector=selector,
                 tracker=served.tracker,
                 results=results,
+                failures=shared_failures,
                 reporter=reporter,
                 writer=runtime.writer,
                 now=now,
@@ -486,6 +491,7 @@ class Wiring:
             protections=protections,
             finalizer_calls=finalizer_calls,
             results=results,
+            shared_failures=shared_failures,
             throttle=throttle,
             deletions=deletions,
             loop_warnings=reporter.loop_warnings,

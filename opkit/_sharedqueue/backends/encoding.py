@@ -60,6 +60,8 @@ def to_text(entry: Entry, now: float) -> str:
         text += f',"fa":{now + request.failed_at:.3f}'
     if request.edited_runs:
         text += f',"er":{request.edited_runs:d}'
+    if request.failure is not None:
+        text += f',"e":{json.dumps(request.failure)}'  # the backends search for this key
     return text + "}"
 
 
@@ -82,5 +84,6 @@ def from_text(text: str, place: EntryKey, due: float, now: float) -> Entry:
         edit_delay=get("ed"),
         failed_at=fields["fa"] - now if "fa" in fields else None,
         edited_runs=get("er", 0),
+        failure=get("e"),
     )
     return Entry(place.resource, place.controller, get("ns"), fields["n"], request, get("x", 0))

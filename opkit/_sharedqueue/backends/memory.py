@@ -199,6 +199,10 @@ class MemoryBackend:
         ]
         return found[:limit]
 
+    async def failed_entries(self, limit: int) -> Sequence[Entry]:
+        everything = await self.waiting(limit=len(self.data.waiting) + len(self.data.held))
+        return [one.entry for one in everything if one.entry.request.failure is not None][:limit]
+
     async def counts(self) -> Mapping[tuple[str, str], Counts]:
         counts: defaultdict[tuple[str, str], list[int]] = defaultdict(lambda: [0, 0, 0])
         for one in await self.waiting(limit=len(self.data.waiting) + len(self.data.held)):

@@ -193,6 +193,10 @@ class PostgresBackend:
         rows = await self._connections.fetch(sql.WAITING, resource, uid, limit)
         return [Waiting(_entry(row, row["resource"], row["controller"]), row["holder"], row["left"]) for row in rows]
 
+    async def failed_entries(self, limit: int) -> Sequence[Entry]:
+        rows = await self._connections.fetch(sql.FAILED, limit)
+        return [_entry(row, row["resource"], row["controller"]) for row in rows]
+
     async def counts(self) -> Mapping[tuple[str, str], Counts]:
         rows = await self._connections.fetch(sql.COUNTS)
         return {(resource, controller): Counts(*numbers) for resource, controller, *numbers in rows}

@@ -198,6 +198,16 @@ WHERE uid <> '' AND resource = coalesce($1, resource) AND uid = coalesce($2, uid
 ORDER BY holder IS NULL, due LIMIT $3
 """
 
+FAILED = """
+SELECT uid, resource, controller, extract(epoch FROM due - now())::float8 AS rest, entry
+FROM (
+    SELECT uid, resource, controller, due, entry FROM holds
+    UNION ALL
+    SELECT uid, resource, controller, due, entry FROM entries
+) AS found
+WHERE strpos(entry, ',"e":') > 0 LIMIT $1
+"""
+
 COUNTS = """
 SELECT resource, controller, sum(due)::int AS due, sum(scheduled)::int AS scheduled, sum(held)::int AS held
 FROM (

@@ -207,6 +207,10 @@ class RedisBackend:
         found += [Waiting(_read(EntryKey(*place), stored, now)) for *place, stored in entries]
         return found[:limit]
 
+    async def failed_entries(self, limit: int) -> Sequence[Entry]:
+        now, found = await self._connections.run("failed", limit)
+        return [_read(EntryKey(*place), stored, now) for *place, stored in found]
+
     async def counts(self) -> Mapping[tuple[str, str], Counts]:
         _, found = await self._connections.run("counts")
         return {(resource, controller): Counts(*numbers) for resource, controller, *numbers in found if any(numbers)}

@@ -9,6 +9,7 @@ name in braces, so that Redis Cluster keeps them on one node:
     entries:QUEUE               the queued entries by UID, as "PRIORITY STORED DUE TEXT", with times in microseconds
     0:QUEUE 1:QUEUE 2:QUEUE     the UIDs of each priority, by due time
     blocked:QUEUE               the UIDs whose objects are claimed, kept apart so that `take` need not skip them
+    failed:QUEUE                the UIDs whose entries have had a failure; listing them removes the outdated ones
     held:RESOURCE               the claims by UID, as four lines: token, expiry, `[controller, holder]`, entry
     token                       the last issued token
     identity                    a random value, set by the first client
@@ -56,7 +57,7 @@ local function queue(resource, controller)
     local id = cjson.encode({resource, controller})
     local keys = {id = id, resource = resource, controller = controller}
     keys.entries, keys.blocked = name .. ':entries:' .. id, name .. ':blocked:' .. id
-    keys.held = name .. ':held:' .. resource
+    keys.held, keys.failed = name .. ':held:' .. resource, name .. ':failed:' .. id
     for priority = 0, 2 do
       keys[priority] = name .. ':' .. priority .. ':' .. id
     end
@@ -98,6 +99,10 @@ local function line_up(q, uid, priority, due, before)
   end
 end
 
+local function has_failed(entry)
+  return entry and string.find(entry, ',"e":', 1, true) and entry
+end
+
 -- Returns the stored entry instead, if it differs from the one that the client has seen.
 local function store(q, uid, seen, entry)
   if seen == '' then
@@ -110,6 +115,9 @@ local function store(q, uid, seen, entry)
       return before
     end
     call('HSET', q.entries, uid, entry)
+  end
+  if has_failed(entry) then
+    call('ZADD', q.failed, 0, uid)
   end
   if not format then
     format = FORMAT
@@ -343,6 +351,23 @@ function commands.waiting(wanted, uid, limit)
     end
   end
   return all_held(wanted, uid, limit, math.huge), entries
+end
+
+function commands.failed(limit)
+  local found = {}
+  for _, q in ipairs(all_queues()) do
+    for _, uid in ipairs(#found < limit and call('ZRANGE', q.failed, 0, limit - #found - 1) or {}) do
+      local names, claimed = string.match(call('HGET', q.held, uid) or '', '(%[[^\n]*)\n(.*)')
+      local entry = has_failed(call('HGET', q.entries, uid))
+        or has_failed(names and cjson.decode(names)[1] == q.controller and claimed)
+      if entry then
+        found[#found + 1] = {q.resource, q.controller, uid, entry}
+      else
+        call('ZREM', q.failed, uid)
+      end
+    end
+  end
+  return found
 end
 
 function commands.counts()
