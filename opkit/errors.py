@@ -407,12 +407,14 @@ class Unreachable(ApiError):
     status, reason = 0, "Unreachable"
 
 
-def not_leading(*, in_doubt: bool) -> ApiError:
+def not_leading(*, in_doubt: bool, has_lost_claim: bool = False) -> ApiError:
     """
     Return the error for an API write that opkit blocks because this replica is not the leader.
 
     `in_doubt` means that the Lease renewal is overdue but may still succeed; the returned error is then retryable.
     """
+    if has_lost_claim:
+        return Forbidden("this run has lost its claim in the shared queue, so it must not write", reason=_NOT_LEADING)
     if in_doubt:
         return Unreachable(
             "API writes are paused until this replica renews its leader election Lease", reason=_NOT_LEADING

@@ -16,7 +16,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from opkit._core.counters import LeaseCounters
-from opkit.errors import not_leading
+from opkit.errors import ApiError, not_leading
 
 if TYPE_CHECKING:
     from opkit._leaderelection.shard_ownership import ShardOwnership
@@ -26,8 +26,21 @@ _ALWAYS = math.inf
 # Seconds between checks while leadership has expired by the clock, but the election has not reported it yet.
 _MOMENT = 0.1
 
+
+class Period:
+    """Represent one period of leadership, or within it, that of one run's claim on an entry of a shared queue."""
+
+    def __init__(self, leadership: Period | None = None) -> None:
+        self.leadership = leadership or self
+        self.is_lost = False
+
+    @property
+    def has_ended(self) -> bool:
+        return self.is_lost or self.leadership.is_lost
+
+
 # Handlers share the injected clients, so only the context tells which call sends a write.
-_period_of_call: contextvars.ContextVar[int | None] = contextvars.ContextVar("opkit_period", default=None)
+_period_of_call: contextvars.ContextVar[Period | None] = contextvars.ContextVar("opkit_period", default=None)
 
 
 def in_callers_period(function: Callable[..., Any]) -> Callable[..., Any]:
@@ -70,8 +83,10 @@ class LeaderState:
         """Start in the leader state. `now` returns the current time on the clock that measures leadership expiry."""
         self._stats = stats or LeaseCounters()
         self.phase = LeaderPhase.LEADING
-        self.period = 0
-        """The number of the period of leadership. Every loss ends a period, with or without an election."""
+        self.period = Period()
+        """The period of leadership. Every loss ends a period, with or without an election."""
+        self.claims: dict[str, Period] = {}
+        """The period of each active run from a shared queue, by UID."""
         self.is_elected = False
         """Whether permission to reconcile can be lost at any time, as with leader election or a shared queue."""
         self.shares: ShardOwnership | None = None
@@ -105,24 +120,32 @@ class LeaderState:
             return False
         return (until == _ALWAYS or self.now() < until) and (self._limit == _ALWAYS or self.now() < self._limit)
 
-    def is_held_since(self, period: int) -> bool:
+    def period_of(self, uid: str) -> Period:
+        """Return the period in which an object's active run may write."""
+        return self.claims.get(uid, self.period)
+
+    def is_held_since(self, period: Period) -> bool:
         """
-        Return whether this process may work now, and has not lost leadership since `period` began.
+        Return whether this process may work now, and `period` has not ended.
 
         A handler can keep running after leadership was lost and regained.
         """
-        return self.is_held and period == self.period
+        return self.is_held and not period.has_ended
 
-    def check(self, period: int | None = None) -> None:
+    def check(self, period: Period | None = None) -> None:
         """Raise `ApiError` if this process may not write now, or if `period` has ended."""
         if not (self.is_held if period is None else self.is_held_since(period)):
             self._stats.fenced += 1
-            raise not_leading(in_doubt=self.is_open and period in (None, self.period))
+            raise self.rejection(period or self.period)
 
-    def begin_call(self) -> int:
-        """Tie the current task, and all that inherits its context, to the current period, and return that period."""
-        _period_of_call.set(self.period)
-        return self.period
+    def rejection(self, period: Period) -> ApiError:
+        """Return the error for a request of this period that must not be sent."""
+        has_lost_claim = period.is_lost and period is not period.leadership
+        return not_leading(in_doubt=self.is_open and not period.has_ended, has_lost_claim=has_lost_claim)
+
+    def begin_call(self, period: Period) -> None:
+        """Tie the current task, and all that inherits its context, to a period."""
+        _period_of_call.set(period)
 
     def check_call(self) -> None:
         """Raise `ApiError` if this process may not write now, or if the calling handler began in an earlier period."""
@@ -151,7 +174,8 @@ class LeaderState:
     def lose(self) -> None:
         """Record the loss of leadership, which ends the period."""
         self._enter(LeaderPhase.STANDBY)
-        self.period += 1
+        self.period.is_lost = True
+        self.period = Period()
 
     def gain(self, epoch: int = 0, fencing_token: int | None = None) -> None:
         """Record that this process became the leader in an election's `epoch`."""

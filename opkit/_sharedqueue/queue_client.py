@@ -19,7 +19,7 @@ from typing import Any, Protocol, TypeVar
 from opkit._aliases.loggers import renamed_logger
 from opkit._core.counters import BackendCounters
 from opkit._core.timing.clock import Clock
-from opkit._leaderelection.leader_state import LeaderState
+from opkit._leaderelection.leader_state import LeaderState, Period
 from opkit._sharedqueue.backend import (
     MAX_EXPIRIES,
     Claim,
@@ -86,9 +86,9 @@ class QueueClientListener(Protocol):
         objects.
         """
 
-    def cancel(self, resource: str, uid: str) -> None:
+    def cancel(self, resource: str, uid: str, grace: float) -> None:
         """
-        Cancel an object's reconcile, because this worker lost its shared-queue claim and another may have taken over.
+        Stop an object's reconcile within `grace` seconds, because its claim is lost and another worker may have it.
         """
 
 
@@ -286,6 +286,8 @@ class QueueClient:
             return ClaimResult((), 0.0)
         is_first = not self._holds
         for hold in taken.claims:
+            if (earlier := self._holds.get((resource, hold.entry.request.key))) is not None:
+                self._lose(earlier)  # the queue grants no second claim while it knows the first
             self._holds[resource, hold.entry.request.key] = hold
         if is_first and taken.claims:
             self._restart_expiry_timer(sent)  # existing claims expire earlier, so only the first sets the limit
@@ -335,6 +337,14 @@ class QueueClient:
     def has(self, hold: Claim) -> bool:
         """Return whether this worker's claim on a queue entry is still active."""
         return self._holds.get((hold.entry.resource, hold.entry.request.key)) is hold
+
+    def begin_run(self, uid: str) -> None:
+        """Begin the period in which the run of a claimed object may write."""
+        self._leader_state.claims[uid] = Period(self._leader_state.period)
+
+    def end_run(self, uid: str) -> None:
+        """Forget the period of a finished run."""
+        self._leader_state.claims.pop(uid, None)
 
     def end(self, hold: Claim, again: Entry | None) -> None:
         """
@@ -406,13 +416,16 @@ class QueueClient:
     async def _extend(self) -> None:
         sent, holds = self._leader_state.now(), list(self._holds.values())
         lost = await self._backend.extend(holds, self._hold) if holds else ()
-        for hold in lost:
-            if self.has(hold):
-                key = (hold.entry.resource, hold.entry.request.key)
-                del self._holds[key]
-                self._stats.lost += 1
-                self._listener.cancel(*key)
+        for hold in filter(self.has, lost):
+            self._lose(hold)
         self._restart_expiry_timer(sent)
+
+    def _lose(self, hold: Claim) -> None:
+        """Stop the run of a claim that the queue no longer has. It gets as long to end as before an expiry."""
+        key = (hold.entry.resource, hold.entry.request.key)
+        del self._holds[key]
+        self._stats.lost += 1
+        self._listener.cancel(*key, max(_MOMENT, (_LAST - _SURE) * self._hold))
 
     def _restart_expiry_timer(self, sent: float) -> None:
         """

@@ -119,6 +119,7 @@ class SharedQueue:
         if buffer.batch > 1 and len(buffer.entries) <= buffer.batch // 2:
             self._request_prefetch(buffer, now)
         self._running[uid] = hold
+        self._queue_client.begin_run(uid)
         request = entry.request
         request.body = {
             "metadata": {
@@ -153,6 +154,7 @@ class SharedQueue:
     def release(self, key: str) -> None:
         self._held.discard(key)
         if (hold := self._running.pop(key, None)) is not None:
+            self._queue_client.end_run(key)
             again, known = self._again.pop(key, None), hold.entry
             self._queue_client.end(hold, None if again is None else self._entry(known.namespace, known.name, again))
 

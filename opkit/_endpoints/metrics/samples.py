@@ -256,6 +256,8 @@ def _webhooks(operator: Operator) -> Iterator[_Reading]:
 def _election(operator: Operator) -> Iterator[_Reading]:
     """Yield the leader election metrics, if leader election is enabled."""
     settings, stats = operator.settings, operator._internals.counters.lease
+    if settings.leader_election.mode is not LeaderElectionMode.NONE or settings.queue.is_shared:
+        yield "opkit_writes_fenced_total", (), stats.fenced
     if settings.leader_election.mode is LeaderElectionMode.NONE:
         return
     name = (settings.leader_election.lease_name or settings.name,)
@@ -264,7 +266,6 @@ def _election(operator: Operator) -> Iterator[_Reading]:
     yield "opkit_lease_renew_seconds", (), _buckets(stats.renewals)
     yield "opkit_lease_transitions_total", (), stats.transitions
     yield "opkit_lease_suspect_total", (), stats.overdue_renewals
-    yield "opkit_writes_fenced_total", (), stats.fenced
     if not settings.leader_election.cache_all_shards:
         watch_counts = collections.Counter(stream.shards for stream in operator.streams())
         for by in ("server", "client"):

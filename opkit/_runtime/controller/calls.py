@@ -158,7 +158,7 @@ class HandlerCalls:
         collector_wait: CollectorWait | None = None,
     ) -> Run:
         """Create the `Run`, which holds one call's arguments. Raises `CancelledError` if leadership was lost."""
-        if not self._leader_state.is_held:
+        if not self._leader_state.is_held_since(self._leader_state.period_of(request.key)):
             raise asyncio.CancelledError  # the process was suspended while this request awaited a response
         # The `resource` argument must have the same API version as the body.
         resource, before = self._resource.current, self._resource.before
@@ -195,7 +195,8 @@ class HandlerCalls:
         return await self._call(handler, run, uid)
 
     async def _call(self, handler: Handler, run: Run, uid: str) -> Report:
-        period = self._leader_state.begin_call()
+        period = self._leader_state.period_of(uid)
+        self._leader_state.begin_call(period)
         subject = _subject(run)
         failure = await self._hide_foreign_ids(handler, run) if self._tools.external_fields.is_used else None
         if wait := self._throttle.pause(subject.body):  # the requests that prepare a call take time
@@ -245,7 +246,7 @@ class HandlerCalls:
             report = skipped(f"{handler.name} waits, because {run.collector_wait.reason}")
         report.subject = subject
         self._complete(report, handler, run, call, started)
-        if period != self._leader_state.period:
+        if period.has_ended:
             raise asyncio.CancelledError  # the handler ignored its cancellation, and its result is outdated
         return report
 

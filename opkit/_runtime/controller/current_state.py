@@ -94,10 +94,10 @@ class CurrentState:
 
     async def flush(self, uid: str, within: float) -> None:
         """Try for `within` seconds to deliver an object's unsent patches, because another process may run it next."""
-        unsent, pause = self.unsent, _FIRST_PAUSE
+        unsent, pause, leader = self.unsent, _FIRST_PAUSE, self._leader_state
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(within):
-                while (known := unsent.body_of(uid)) is not None and self._leader_state.is_held:
+                while (known := unsent.body_of(uid)) is not None and leader.is_held_since(leader.period_of(uid)):
                     try:
                         resource = self._resource.current
                         await unsent.deliver(resource, await self._writer.refresh(resource, known))

@@ -80,7 +80,7 @@ class Runner:
             return None
         self._scheduler.note_start(request)
         self._reporter.child_loops.note_start(uid, request.triggers)
-        period = leader.period
+        period = leader.period_of(uid)
         try:
             report = await self._reconciler.reconcile(request)
         except RecursionError:

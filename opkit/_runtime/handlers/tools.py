@@ -117,7 +117,8 @@ class HandlerTools:
 
     def cluster(self, run: Run) -> Cluster | BlockingCluster:
         """Return a handler's `cluster` argument: its Kubernetes API client, async or blocking like the handler."""
-        writer, uid = self._runtime.writer.for_run(), identity(run.raw)
+        uid = identity(run.raw)
+        writer = self._runtime.writer.for_run(uid)
         on_child_write = self._on_first_write if Trigger.ADDED in run.trigger else self._on_child_write
         cluster = Cluster(
             self._runtime.cluster,
@@ -161,7 +162,7 @@ class HandlerTools:
         """Provide an object's cross-namespace children outside a call, as a finalizer's handler would see them."""
         cluster = Cluster(
             self._runtime.cluster,
-            self._runtime.writer.for_run(),
+            self._runtime.writer.for_run(identity(raw)),
             manager=self._selector.field_manager,
             origin=(self._full_name, identity(raw)),
             parent=functools.partial(self._parent, handler, raw, (), []),
@@ -190,7 +191,7 @@ class HandlerTools:
             own_writes=run.own_writes,
             written_by=(self._full_name, identity(run.raw)),
             manager=self._selector.field_manager,
-            writer=self._runtime.writer.for_run(),
+            writer=self._runtime.writer.for_run(identity(run.raw)),
             unsent=self._kind.unsent,
             state=self._runtime.external,
             fields=self.external_fields,
@@ -261,7 +262,7 @@ class HandlerTools:
 
     def event(self, run: Run) -> Event:
         """Return a handler's `event` argument: a function that posts a Kubernetes Event."""
-        writer = self._runtime.writer.for_run()
+        writer = self._runtime.writer.for_run(identity(run.raw))
 
         def event(
             reason: str,

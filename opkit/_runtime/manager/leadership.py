@@ -14,7 +14,7 @@ import re
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
-from opkit._core.api.body import Raw
+from opkit._core.api.body import Raw, reference
 from opkit._core.config.settings import LeaderElectionMode, OnStuck
 from opkit._leaderelection.leader_state import LeaderPhase, LeaderState
 from opkit._leaderelection.leadership import Leadership
@@ -219,7 +219,10 @@ class LeadershipManager:
 
         `settings.leader_election.on_stuck` decides which. This is thread-safe.
         """
-        runtime, names = self._runtime, self.active_runs()
+        self._report_stuck(self.active_runs())
+
+    def _report_stuck(self, names: Sequence[str]) -> None:
+        runtime = self._runtime
         if runtime is None or not names:
             return
         if runtime.settings.leader_election.on_stuck is OnStuck.LOG:
@@ -286,13 +289,30 @@ class LeadershipManager:
             for served in self._watches or ():
                 takeover.reconcile_all(served)
 
-    def cancel(self, resource: str, uid: str) -> None:
+    def cancel(self, resource: str, uid: str, grace: float) -> None:
         """
-        Cancel an object's reconcile, because this worker lost its shared-queue claim and another may have taken over.
+        Cancel an object's reconcile and block its writes, because its claim in the shared queue is lost.
+
+        If it has not ended after `grace` seconds, it is stuck, as after the loss of leadership.
         """
-        for served in self._watches or ():
-            if served.resource.kind_name == resource and served.coordinator.is_running(uid):
-                served.coordinator.cancel_runs([uid])
+        runtime, period = self._runtime, self.leader_state.claims.get(uid)
+        versions = [served for served in self._watches or () if served.resource.kind_name == resource]
+        if runtime is None or period is None or period.is_lost or not versions:
+            return
+        period.is_lost = True
+        runtime.writer.abandon(period)
+        coordinator, raw = versions[0].coordinator, next(filter(None, (one.body(uid) for one in versions)), None)
+        if (handler := next((handler for handler, key in coordinator.running() if key == uid), None)) is None:
+            return
+        name = f"{handler} on {reference(raw) if raw else uid}"
+        logger.warning("Lost the claim of %s in the shared queue; cancelling it and rejecting its writes.", name)
+        coordinator.cancel_runs([uid])
+
+        def report_if_active() -> None:
+            if self.leader_state.claims.get(uid) is period:
+                self._report_stuck([name])
+
+        runtime.clock.call_at(runtime.clock.now() + grace, report_if_active)
 
     def _stop_work(self) -> None:
         if self._runtime is not None:

@@ -436,7 +436,7 @@ class Poller:
 
     async def _call(self, raw: Raw | None) -> Any:
         handler, runtime, calls = self._poll.handler, self._runtime, Calls()
-        runtime.leader_state.begin_call()
+        runtime.leader_state.begin_call(runtime.leader_state.period)
         access = Cluster(
             runtime.cluster,
             runtime.writer.for_run(),

@@ -23,7 +23,7 @@ from opkit._core.api.protocol import ClusterApi, PatchType, Propagation
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.api.secret_errors import redact_marked
 from opkit._core.api.watch import cached_metadata
-from opkit._leaderelection.leader_state import LeaderState
+from opkit._leaderelection.leader_state import LeaderState, Period
 from opkit._runtime.cache.freshness import UNKNOWN
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.cache.store import EVERYONE, WrittenBy
@@ -238,7 +238,7 @@ class Writer:
         )
         self._skips: dict[tuple[Resource, str | None, str | None], dict[str, SkippedApply]] = {}
         """The applies that one handler call has skipped, by resource, namespace and name, and then by field manager."""
-        self._period: int | None = None
+        self._period: Period | None = None
 
     @property
     def pruned_status_fields(self) -> set[tuple[object, ...]]:
@@ -283,29 +283,29 @@ class Writer:
         writer._shared.in_flight = shared.in_flight
         return writer
 
-    def for_run(self) -> Writer:
+    def for_run(self, uid: str = "") -> Writer:
         """
-        Return a `Writer` for one handler call. Once leadership is lost it rejects all writes, even if leadership is
-        regained.
+        Return a `Writer` for one handler call. Once leadership or the claim on the object with this UID is lost, it
+        rejects all writes, even if that is regained.
         """
-        return _RunWriter(self._shared)
+        return _RunWriter(self._shared, self._shared.leader_state.period_of(uid))
 
     @property
     def has_expired(self) -> bool:
-        """Return whether this writer belongs to a handler call from an earlier period of leadership."""
-        return self._period not in (None, self._shared.leader_state.period)
+        """Return whether this writer belongs to a handler call whose leadership or claim was lost."""
+        return self._period is not None and self._period.has_ended
 
     def check_leading(self) -> None:
         """Raise `ApiError` if this replica may no longer write."""
         self._shared.leader_state.check(self._period)
 
-    def abandon(self) -> None:
+    def abandon(self, period: Period | None = None) -> None:
         """
-        Cancel all API requests in flight, because another replica may be the leader by the time they arrive.
+        Cancel the API requests in flight of one period, or all, because another process may have taken over.
 
         They raise `ApiError`, and the outcome of the writes is unknown.
         """
-        self._shared.in_flight.abandon()
+        self._shared.in_flight.abandon(period)
 
     def newest(self, resource: Resource, raw: Raw) -> Raw:
         """Return the newest cached body with the same UID, or `raw` if there is none."""
@@ -684,7 +684,7 @@ class Writer:
         """Send a write, count its result and notify the listeners."""
         result, response, is_rejected = "failed", None, False
         try:
-            response = await self._shared.in_flight.send(request)
+            response = await self._shared.in_flight.send(request, self._period or self._shared.leader_state.period)
             result = "sent"
         except ApiError as error:
             is_rejected = not has_unknown_outcome(error)
@@ -711,7 +711,8 @@ class Writer:
         """
         Send an API request in a way that lets opkit cancel it when leadership is lost, even for a handler in a thread.
         """
-        return self._shared.in_flight.send(request) if self._shared.leader_state.is_elected else request()
+        state = self._shared.leader_state
+        return self._shared.in_flight.send(request, self._period or state.period) if state.is_elected else request()
 
     def _skipped(self, watched: WatchedResource | None, write: Write, cached: Raw) -> None:
         self._settled(watched, write, cached, sent=False, why="would change nothing")
@@ -729,10 +730,10 @@ class Writer:
 class _RunWriter(Writer):
     """Send the API writes of one handler call, with the shared state of the operator's `Writer`."""
 
-    def __init__(self, shared: _SharedState) -> None:
+    def __init__(self, shared: _SharedState, period: Period) -> None:
         self._shared = shared
         self._skips = {}
-        self._period = shared.leader_state.period
+        self._period = period
 
 
 def _now() -> float:
