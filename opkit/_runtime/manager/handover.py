@@ -14,6 +14,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 
 from opkit._core.api.body import Raw, identity, reference
 from opkit._core.counters import LeaseCounters
+from opkit._core.sharding import ShardMap
 from opkit._core.timing.clock import Clock
 from opkit._leaderelection.elector import ElectionStatus
 from opkit._leaderelection.shard_ownership import ShardOwnership
@@ -70,7 +71,8 @@ class ShardHandover:
         self._served: Iterable[ServedResource] = ()
         self._foreign: set[asyncio.Task[None]] = set()
         """The tasks of the active reconciles whose shards have moved to another replica."""
-        self._timer: asyncio.TimerHandle | None = None
+        self._timers: dict[asyncio.Task[None], asyncio.TimerHandle] = {}
+        """For each reconcile that another replica waits for, the end of its grace period or its next warning."""
 
     def follow(self, status: ElectionStatus, watches: Watches | None) -> None:
         """
@@ -79,6 +81,7 @@ class ShardHandover:
         """
         if status.epoch != self._epoch:
             self._epoch, self._acknowledged = status.epoch, None  # nothing is acknowledged yet in a new epoch
+        _log_takeover(self._status.shard_map, status)
         self._status, self._map, self._served = status, status.map, list(watches or ())
         self._watches = watches
         self._apply_assignment()
@@ -116,11 +119,16 @@ class ShardHandover:
         if self._map is not None and (self._map, busy_shards) != self._acknowledged:
             self._acknowledged = (self._map, busy_shards)
             self._gave_up(*self._acknowledged)
-        if busy_shards and self._timer is None:
-            self._timer = self._clock.call_at(self._clock.now() + self._grace, self._cancel_overdue)
-        elif not busy_shards and self._timer is not None:
-            self._timer.cancel()
-            self._timer = None
+        self._update_timers()
+
+    def _update_timers(self) -> None:
+        """Start the grace period of each reconcile whose shard has just moved, and stop those that nobody waits for."""
+        awaited = {task: (served, raw) for served in self._served for raw, task in _foreign_runs(served)}
+        for task in self._timers.keys() - awaited.keys():
+            self._timers.pop(task).cancel()
+        for task, (served, raw) in awaited.items():
+            if task not in self._timers:
+                self._cancel_after(self._grace, served, raw, task)
 
     def _busy_lost_shards(self) -> Iterator[int]:
         """Yield the shards that moved to another replica but still have active reconciles here."""
@@ -140,18 +148,30 @@ class ShardHandover:
         takeover.drop_reassigned(served, [uid])
         self._acknowledge()
 
-    def _cancel_overdue(self) -> None:
-        """
-        Cancel the reconciles in shards that moved to another replica, once the handover grace period is over.
+    def _cancel_after(self, delay: float, served: ServedResource, raw: Raw, task: asyncio.Task[None]) -> None:
+        """Cancel a reconcile after a delay, and then warn until it ends. Handlers in threads can't be interrupted."""
 
-        Handlers in threads can't be interrupted.
-        """
-        self._timer = self._clock.call_at(self._clock.now() + _REMINDER, self._cancel_overdue)
-        for served in self._served:
-            overdue = [raw for raw, _ in _foreign_runs(served)]
-            served.coordinator.cancel_runs([identity(raw) for raw in overdue])
-            for name in map(reference, overdue):
+        def cancel() -> None:
+            if any(task is other for _, other in _foreign_runs(served)):
+                self._cancel_after(_REMINDER, served, raw, task)
+                served.coordinator.cancel_runs([identity(raw)])
+                name = reference(raw)
                 logger.warning("The reconcile of %s has not finished, and another replica is waiting for it.", name)
+            else:
+                del self._timers[task]
+
+        self._timers[task] = self._clock.call_at(self._clock.now() + delay, cancel)
+
+
+def _log_takeover(before: ShardMap | None, status: ElectionStatus) -> None:
+    """Log the shards that a new shard map gives to this replica from each replica that has died."""
+    if before is None or (after := status.shard_map) is None or after is before:
+        return
+    shards_of = {member.process: member.shards for member in after.members.values()}
+    for name, member in before.members.items():
+        # A replica that shuts down stays in the map until it has no shards.
+        if member.process not in shards_of and (taken := member.shards & shards_of.get(status.identity, frozenset())):
+            logger.info("Taking over %d shards from %s, which stopped without handing them over.", len(taken), name)
 
 
 def _foreign_runs(served: ServedResource) -> Iterator[tuple[Raw, asyncio.Task[None]]]:
