@@ -446,21 +446,35 @@ class ChildSync:
     async def _detach_retained(self, bodies: Sequence[Any], label: str, adopt: bool | None) -> None:
         """Detach the existing children that a failed call has received in `retain`."""
         for listed in retained_names(bodies):
+            is_attached: bool | None = None
             try:
                 child = await self._prepare(listed, label, adopt)
                 if self._executor.find_created(child.resource, child.manifest, child.ownership) is not None:
                     continue
+                is_attached = self._is_attached_in_cache(child)  # for the warning, if the request fails
                 live = await self._executor.get(child.resource, child.manifest)
-                if live and is_deleted_with_owner(child.ownership.marks_of(live, self._state.author.operator)):
+                if live and (is_attached := self._is_attached(child, live)):
                     await self._mark(child, live)
             except (TypeError, ValueError, NotFound):
                 continue  # the manifest names no child
             except ApiError as error:
-                logger.warning(
-                    "Failed to retain %s, which may be deleted with its owner: %s", describe(listed.manifest), error
-                )
+                name = describe(listed.manifest)
+                if is_attached:
+                    logger.warning("Failed to retain %s, which may be deleted with its owner: %s", name, error)
+                elif is_attached is None:
+                    logger.warning("Failed to check that %s is retained: %s", name, error)
                 if not error.status or is_not_leading(error):
                     return  # the other requests would fail too
+
+    def _is_attached(self, child: _Child, stored: Raw) -> bool:
+        """Return whether a child would be deleted with its owner."""
+        return is_deleted_with_owner(child.ownership.marks_of(stored, self._state.author.operator))
+
+    def _is_attached_in_cache(self, child: _Child) -> bool | None:
+        """Return whether a child would be deleted with its owner, or `None` if it is not cached."""
+        _, namespace, name = _key_of(child.resource, child.manifest)
+        cached = self._executor.writer.cached(child.resource, name, namespace)
+        return any(self._is_attached(child, stored) for stored in cached) if cached else None
 
 
 def _describe(child: _Child) -> str:
