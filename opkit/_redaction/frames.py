@@ -7,12 +7,13 @@ it fails for a running frame, and closes a suspended coroutine.
 
 from __future__ import annotations
 
+import ast
 import functools
 import inspect
 import sys
 import traceback
 import types
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from typing import Any, TypeVar, cast
 
 from opkit._redaction.inputs import chained
@@ -75,10 +76,11 @@ def without_variables(original: types.TracebackType | None) -> types.TracebackTy
         original = original.tb_next
     copied = None
     for entry, is_hidden in reversed(entries):
-        frame = _empty_frame(entry.tb_frame) if is_hidden else entry.tb_frame
-        # Without an instruction, Python shows the given line.
-        instruction = -1 if is_hidden else entry.tb_lasti
-        copied = types.TracebackType(copied, frame, instruction, entry.tb_lineno or 0)
+        frame, instruction, line = entry.tb_frame, entry.tb_lasti, entry.tb_lineno or 0
+        if is_hidden:
+            template, instruction = _template(frame.f_code.co_firstlineno, line)
+            frame = _empty_frame(frame, template)
+        copied = types.TracebackType(copied, frame, instruction, line)
     return copied
 
 
@@ -90,20 +92,29 @@ def _has_variables(code: types.CodeType) -> bool:
     return bool(code.co_varnames or code.co_cellvars or code.co_freevars)
 
 
-def _empty_frame(frame: types.FrameType) -> types.FrameType:
+def _empty_frame(frame: types.FrameType, template: types.CodeType) -> types.FrameType:
     """Return a frame of the same module and function that has no variables and no caller."""
     original = frame.f_code
-    code = _template.__code__.replace(
+    code = template.replace(
         co_filename=original.co_filename,
         co_name=original.co_name,
         co_qualname=original.co_qualname,
-        co_firstlineno=original.co_firstlineno,
         # The redaction of messages keeps the phrases that are literals in the code.
-        co_consts=_template.__code__.co_consts + original.co_consts,
+        co_consts=template.co_consts + original.co_consts,
     )
     return cast(types.FrameType, types.FunctionType(code, frame.f_globals)().gi_frame)
 
 
-def _template() -> Iterator[None]:
-    """Provide the code of empty frames. A generator has a frame before it runs."""
-    yield
+@functools.lru_cache(maxsize=1024)
+def _template(first_line: int, line: int) -> tuple[types.CodeType, int]:
+    """
+    Return the code of an empty function that starts at `first_line`, and the offset of its instruction at `line`.
+
+    Tools look up the line and the columns of a traceback's instruction. This code has no columns.
+    """
+    module = ast.parse("def empty(): yield")  # a generator has a frame before it runs
+    for node in ast.walk(module):
+        number = first_line if isinstance(node, ast.FunctionDef) else max(line, first_line)
+        vars(node).update(lineno=number, end_lineno=number, col_offset=-1, end_col_offset=-1)
+    (code,) = (one for one in compile(module, "", "exec").co_consts if isinstance(one, types.CodeType))
+    return code, next(start for start, _, number in code.co_lines() if number == max(line, first_line))
