@@ -6,6 +6,7 @@ import contextlib
 from collections.abc import Iterator
 
 from opkit._core.config.settings import Settings
+from opkit._registry.changes import Changes
 from opkit._registry.declarations.declarations import Declaration, KopfDeclaration, Mistake
 from opkit._registry.declarations.from_kopf import kopf_declarations
 from opkit._registry.plan.compiler import compile_plan
@@ -33,6 +34,7 @@ class Registry:
     def __init__(self) -> None:
         self._declarations: list[Declaration] = []
         self._mistakes: list[Mistake] = []
+        self._changes = Changes()
 
     @property
     def declarations(self) -> tuple[Declaration, ...]:
@@ -47,10 +49,12 @@ class Registry:
     def add(self, declaration: Declaration) -> None:
         """Record a decorator call without validating it."""
         self._declarations.append(declaration)
+        self._changes.add(declaration)
 
     def add_mistake(self, mistake: Mistake) -> None:
         """Record an invalid decorator call, to be reported at compile time."""
         self._mistakes.append(mistake)
+        self._changes.add(mistake)
 
     def add_kopf_handlers(self) -> None:
         """
@@ -67,6 +71,7 @@ class Registry:
 
         Raises `RegistrationError` with all problems. The method can be called again after more handlers are registered.
         """
+        self._changes.uncompiled.clear()
         return compile_plan(self.declarations, self.mistakes, settings)
 
     @contextlib.contextmanager
@@ -74,6 +79,7 @@ class Registry:
         """Make this the process-wide registry for a `with` block, for example while importing handlers."""
         global _default
         previous, _default = _default, self
+        self._changes.replaces_default = True
         try:
             yield self
         finally:

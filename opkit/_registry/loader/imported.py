@@ -64,6 +64,7 @@ def declared_by(modules: Collection[ModuleType]) -> Registry:
     registry, files = Registry(), {file_of(module) for module in modules}
     everything = (*default_registry().declarations, *kopf_declarations())
     declarations = [one for one in everything if is_declared_by(one, modules, files)]
+    registry._changes.replaces_default = True
     latest = {_statement(one): _code(one) for one in declarations}
     for one in declarations:
         if _code(one) is latest[_statement(one)]:
