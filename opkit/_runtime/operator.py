@@ -29,6 +29,7 @@ from opkit._core.reconcile.triggers import Trigger
 from opkit._core.timing.clock import Clock, LoopClock, SuspendAwareClock, moment, time_of
 from opkit._leaderelection.leader_state import LeaderState
 from opkit._leaderelection.leadership import Leadership
+from opkit._logging import guard_loggers
 from opkit._redaction.records import redact_loggers
 from opkit._registry.declarations.binding import protect_bound
 from opkit._registry.plan.crd_ownership import unreconciled_crds
@@ -38,6 +39,7 @@ from opkit._runtime.cache.reflector import WatchStatistics
 from opkit._runtime.handlers.invoker import Invoker
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.internals import Internals, ResourceName, selector_of
+from opkit._runtime.late_declarations import warn_of_late_declarations
 from opkit._runtime.manager.leadership import GiveUp, LeadershipManager
 from opkit._runtime.manager.manager import MakeInvoker, Manager
 from opkit._runtime.manager.served_resource import ServedResource
@@ -299,13 +301,15 @@ class Operator:
         `LeadershipLost`.
         """
         redact_loggers()
+        guard_loggers()
         if namespaces and clusterwide:
             raise TypeError("pass either namespaces or clusterwide, not both")
         if isinstance(namespaces, str):
             raise TypeError(f"namespaces must be a collection of names, as in [{namespaces!r}]")
         kopf_version.require_supported()
         self.settings = settings or Settings()
-        self.plan: Plan = (registry or default_registry()).compile(self.settings)
+        self._registry = registry or default_registry()
+        self.plan: Plan = self._registry.compile(self.settings)
         for warning in unreconciled_crds(self.plan):
             logging.getLogger("opkit.operator").warning("%s.", warning)
         patterns = namespace_patterns.split(namespaces)
@@ -351,7 +355,7 @@ class Operator:
         rejects them at startup. Raises `StartupError` if a startup handler fails permanently, and `LeadershipLost` if a
         handler is still running when another replica may take over.
         """
-        with _tracing.outside_spans():
+        with _tracing.outside_spans(), warn_of_late_declarations(self._registry, lambda: self._stop_called):
             await self._run()
 
     async def _run(self) -> None:

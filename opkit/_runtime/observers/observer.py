@@ -6,6 +6,7 @@ Define `Observer`, the callback interface for an operator's watch events, reconc
 
 from __future__ import annotations
 
+import asyncio
 import dataclasses
 import functools
 import logging
@@ -162,7 +163,7 @@ class GuardedObserver(Observer):
             return
         try:
             listener(*args)
-        except Exception as error:
+        except (Exception, asyncio.CancelledError) as error:
             name, self._member = type(self._member).__name__, _DISABLED
             logger.error("Observer %s raised an exception and was disabled: %s", name, error, exc_info=error)
 

@@ -119,7 +119,7 @@ def test_list_of_opkit_loggers_is_complete():
             if isinstance(node, ast.Call) and getattr(node.func, "attr", "") == "getLogger" and node.args:
                 name = node.args[0]
                 names.add(name.value if isinstance(name, ast.Constant) else module if name.id == "__name__" else None)
-    assert {name for name in names if name and name.startswith("opkit")} <= set(logs._OPKIT_LOGGERS)
+    assert {name for name in names if name and name.startswith("opkit")} <= set(logs.OPKIT_LOGGERS)
 
 
 def test_explicitly_disabled_logger_stays_disabled(said):
