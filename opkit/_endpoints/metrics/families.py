@@ -215,8 +215,8 @@ ALL = (
     Family(
         "opkit_slots",
         "gauge",
-        "Number of shards, by `state`: `all` is the total, `held` are owned by this replica, and "
-        "`taking` are assigned to this replica but not yet released by their previous owner.",
+        "Number of shards, by `state`: `all` is the total, `held` are owned by this replica while its Lease is valid, "
+        "and `taking` are assigned to this replica but not yet released by their previous owner.",
         ("state",),
     ),
     Family(

@@ -275,7 +275,8 @@ def _election(operator: Operator) -> Iterator[_Reading]:
         yield "opkit_ring_members", (), len(part.members)
         yield "opkit_ring_epoch", (), part.epoch
         yield "opkit_handover_seconds", (), _buckets(stats.handovers)
-        for state, count in (("all", part.total_shards), ("held", part.owned_shards), ("taking", part.pending_shards)):
+        held = part.owned_shards if operator.leads else 0
+        for state, count in (("all", part.total_shards), ("held", held), ("taking", part.pending_shards)):
             yield "opkit_slots", (state,), count or 0
 
 

@@ -223,9 +223,8 @@ class Reflector:
             async for batch in batches:
                 if self._must_relist:
                     break
-                self._last_sign = self._clock.now()
                 if batch is not Mark.BEGIN_LIST:  # this mark precedes the request
-                    self._problem = None
+                    self._last_sign, self._problem = self._clock.now(), None
                 has_events = self._forward_batch(batch) or has_events
         return has_events
 
@@ -287,7 +286,7 @@ class Reflector:
     async def _fail(self, error: ApiError, lasted: float) -> None:
         self._is_broken = True
         pause = self._backoff.failed(lasted, at_least=error.retry_after)
-        self._stats.failures[self._reason_of(error)] += 1
+        self._stats.failures[self._reason_of(error, lasted)] += 1
         # A 429 says nothing about the version, and a list is the most expensive request for an overloaded server.
         self._throttled = (self._throttled if self._backoff.failures > 1 else 0) + (error.status == 429)
         failures = self._backoff.failures - self._throttled
@@ -302,11 +301,12 @@ class Reflector:
         self._on_progress()
         await self._pause(pause)
 
-    def _reason_of(self, error: ApiError) -> str:
+    def _reason_of(self, error: ApiError, lasted: float) -> str:
         """Return the metric label for the reason why a watch failed: `expired`, `silent` or `error`."""
         if error.status == 410:
             return "expired"
-        return "silent" if self._clock.now() - self._last_sign >= self._settings.inactivity_timeout else "error"
+        silence = min(lasted, self._clock.now() - self._last_sign)
+        return "silent" if silence >= self._settings.inactivity_timeout else "error"
 
     def _report(self, error: ApiError) -> None:
         """Log a watch failure when it first occurs, and again when its HTTP status code changes."""

@@ -27,6 +27,7 @@ LONGEST = series("workqueue_longest_running_processor_seconds", QUEUE)
 FAILING = series("opkit_objects_failing", RESOURCE)
 TERMINATING = series("opkit_oldest_terminating_seconds", RESOURCE)
 SILENCE = series("opkit_stream_silence_seconds", RESOURCE)
+BACKLOG_UP = series("opkit_backlog_up")
 LAG = series("opkit_loop_lag_seconds")
 LEADS = series("leader_election_master_status", 'name="webapps-operator"')
 FOLLOWS = series("leader_election_master_status", 'name="webapps-operator"', OTHER_TARGET)
@@ -46,6 +47,7 @@ HEALTHY = {
     FAILING: "0 2 1 0x118",
     TERMINATING: "0 0 60 120 0x117",
     SILENCE: "0 59 12 59 3 90 0x115",
+    BACKLOG_UP: "1 0 0 1x117",
     LAG: "0.001 0.002 3 0.01 0.002x117",
     LEADS: "1x120",
     FOLLOWS: "0x120",
@@ -75,6 +77,10 @@ TROUBLES = {
     "objects wait, and no run ends": (
         "OperatorQueueStuck",
         {ERRORS: "5x120", FAILED: "5x120", SUCCEEDED: "0+20x60 1200x60", DEPTH: "0x60 4x60"},
+    ),
+    "the shared queue's database is down": (
+        "OperatorQueueDown",
+        {BACKLOG_UP: "1x60 0x60"},
     ),
     "one run among others never ends": (
         "OperatorRunStuck",
@@ -114,7 +120,7 @@ def generated(folder, name):
 
 
 def test_the_rules_are_valid():
-    assert "10 rules found" in promtool("check", "rules", str(ALERTS))
+    assert "11 rules found" in promtool("check", "rules", str(ALERTS))
 
 
 @pytest.mark.parametrize("minute", [5, 30, 60, 119])

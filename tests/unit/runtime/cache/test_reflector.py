@@ -272,6 +272,12 @@ def test_interrupted_list_during_a_resumed_watch_starts_over(play):
     assert cluster.versions() == [None, "5", None]
 
 
+def test_list_that_gets_no_response_does_not_end_the_silence(play):
+    cluster = play([*listing("5"), Lasts(60), ApiError.of(410)], [Mark.BEGIN_LIST, REFUSED], until=600)
+    assert len(cluster.connections) > 5
+    assert cluster.stream.statistics().last_sign == 0
+
+
 def test_list_counts_only_when_complete(play):
     cluster = play([*listing("5", "a")[:2], FOR_EVER], until=10)
     statistics = cluster.stream.statistics()
