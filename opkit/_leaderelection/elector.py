@@ -81,6 +81,8 @@ class ElectionStatus:
     """The reason why this process can't take part in the election until an administrator acts, with the fix."""
     successor: str = ""
     """The ready standby to which this process leaves the Lease, because it is not ready itself."""
+    leavers: frozenset[str] = frozenset()
+    """The Lease names of the sharded replicas that had announced their shutdown when `shard_map` arrived."""
 
     @property
     def awaited(self) -> frozenset[int]:

@@ -432,6 +432,7 @@ class ShardElector:
         self._acknowledged_version: str | None = None
         """The resourceVersion of the last shard map that this replica has acknowledged in its Lease."""
         self._draining: frozenset[int] = frozenset()
+        self._leavers: frozenset[str] = frozenset()
         self._state = ElectionState.STANDBY
         self._known_as = self._lock.identity
         self._is_leaving = self._is_ready = self._is_observable = False
@@ -495,6 +496,8 @@ class ShardElector:
         map = self._membership.map
         if not self._membership.is_usable or map is None:
             return  # without a valid map, no shard changes owner
+        leases = self._membership.members
+        self._leavers = frozenset(name for name, seen in leases.items() if lease_metadata.is_leaving(seen.body))
         mine = map.members.get(self.member)
         is_in = mine is not None and mine.process == self._lock.identity and map.layout == self._layout
         self._assigned = {name: map.share(self.member, name) for name in self._serves} if is_in else {}
@@ -637,6 +640,7 @@ class ShardElector:
             map=self._version if is_usable else None,
             shard_map=self._membership.map if is_usable else None,
             problem=self._problem(),
+            leavers=self._leavers,
         )
 
     def _problem(self) -> str | None:

@@ -169,8 +169,8 @@ def _log_takeover(before: ShardMap | None, status: ElectionStatus) -> None:
         return
     shards_of = {member.process: member.shards for member in after.members.values()}
     for name, member in before.members.items():
-        # A replica that shuts down stays in the map until it has no shards.
-        if member.process not in shards_of and (taken := member.shards & shards_of.get(status.identity, frozenset())):
+        has_died = member.process not in shards_of and name not in status.leavers
+        if has_died and (taken := member.shards & shards_of.get(status.identity, frozenset())):
             logger.info("Taking over %d shards from %s, which stopped without handing them over.", len(taken), name)
 
 

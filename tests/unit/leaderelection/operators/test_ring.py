@@ -203,6 +203,51 @@ def test_long_reconcile_is_cancelled_and_restarted_by_the_next_owner(ring, caplo
     assert attempts[-1] == (2, 1, None)
 
 
+@pytest.mark.rule("11.10")
+@pytest.mark.parametrize(("seconds", "is_cancelled"), [(24, False), (1000, True)])
+@pytest.mark.full(keep=2)
+def test_each_run_gets_the_whole_grace_period(ring, seconds, is_cancelled):
+    lifetimes = []
+
+    async def webs(spec):
+        started = asyncio.get_running_loop().time()
+        try:
+            await asyncio.sleep(spec["seconds"])
+        except asyncio.CancelledError:
+            lifetimes.append((spec["wave"], asyncio.get_running_loop().time() - started))
+            raise
+
+    settings = sharded(handover_grace=25)
+    settings.parallel.limit = 100
+    replica_group = ring(registry(webs), n=1, settings=settings, count=0)
+    for wave in ("early", "late"):
+        for number in range(20):
+            replica_group.add("webapps", f"{wave}-{number}", spec={"seconds": seconds, "wave": wave})
+        replica_group.advance(0.5)
+        replica_group.join()
+        replica_group.advance(16.5)
+    replica_group.advance(20)
+    assert {wave for wave, _ in lifetimes} == ({"early", "late"} if is_cancelled else set())
+    assert all(lifetime >= 25 for _, lifetime in lifetimes)
+
+
+@pytest.mark.rule("11.18")
+@pytest.mark.parametrize(("end", "lines"), [("kill", 2), ("stop", 0)])
+@pytest.mark.full(keep=2)
+def test_each_replica_logs_its_takeover_from_a_dead_one(ring, caplog, end, lines):
+    caplog.set_level("INFO", "opkit.lease")
+    replica_group = ring(count=3)
+    victim = replica_group[0]
+    shards = victim.operator.leadership().owned_shards
+    getattr(victim, end)()
+    replica_group.advance(120)
+    replica_group.join()
+    replica_group.advance(30)
+    logged = [message.split() for message in caplog.messages if message.startswith("Taking over")]
+    assert len(logged) == lines and all(victim.name in words[5] for words in logged)
+    assert sum(int(words[2]) for words in logged) == (shards if lines else 0)
+
+
 @pytest.mark.full(keep=1)
 def test_handover_with_a_sync_handler_reconciles_the_moved_objects(ring):
     names = []
