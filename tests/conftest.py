@@ -13,6 +13,7 @@ from pathlib import Path
 import hypothesis
 import pytest
 
+from opkit import _logging
 from opkit._core.api.body import clone
 from opkit._core.config.defaults import NEWEST, UNDECLARED
 from opkit._redaction import frames
@@ -204,6 +205,16 @@ def either_cache(request):
 def serialize_bodies_option(request):
     if request.config.getoption("--serialize-bodies"):
         request.getfixturevalue("serialized_bodies")
+
+
+@pytest.fixture(autouse=True)
+def working_logs(request, monkeypatch):
+    """Fail a test in which logging fails, such as for a wrong format string, although opkit continues."""
+    failures = []
+    if not request.node.get_closest_marker("failing_logs"):
+        monkeypatch.setattr(_logging, "report_failure", lambda record, error: failures.append((record, error)))
+    yield
+    assert not failures
 
 
 @pytest.fixture(autouse=True)

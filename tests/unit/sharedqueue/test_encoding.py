@@ -29,6 +29,7 @@ requests = st.builds(
     edit_delay=st.none() | st.integers(5, 1000).map(float),
     failed_at=st.none() | st.integers(-1000, 0).map(float),
     edited_runs=st.integers(0, 5),
+    failure=st.none() | st.text(),
 )
 entries = st.builds(
     Entry,

@@ -259,6 +259,35 @@ def test_a_released_child_triggers_an_owner_that_reports_health(registry, event_
     assert readiness() == ("False" if health else "True")
 
 
+@pytest.mark.parametrize("status", [0, 503])
+@pytest.mark.parametrize(
+    ("before", "expected"),
+    [
+        ([opkit.retain(CLAIM)], []),
+        ([CLAIM], ["Failed to retain PersistentVolumeClaim default/web, which may be deleted with its owner"]),
+        ([], ["Failed to check that PersistentVolumeClaim default/web is retained"]),
+    ],
+    ids=["detached", "attached", "unknown"],
+)
+def test_an_outage_warns_of_deletion_only_for_an_attached_child(
+    registry, event_injector, caplog, before, expected, status
+):
+    @opkit.reconcile(APPS, owns=["configmaps", CHILD[0]], registry=registry)
+    async def reconcile(spec, cluster):
+        config = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "web"}, "data": dict(spec)}
+        await cluster.sync([config, opkit.retain(CLAIM)] if spec else before)
+
+    op = event_injector(registry)
+    op.add(*APP, spec={})
+    op.settle()
+    for fault in (op.fail("apply", "configmaps"), op.fail("get", CHILD[0])):
+        fault.once(status=status) if status else fault.unreachable(1)
+    op.modify(APP, {"spec": {"version": "2"}})
+    op.settle()
+    assert [line.partition(":")[0] for line in caplog.messages if "retain" in line] == expected
+    assert outlives_owner(op)
+
+
 @pytest.mark.parametrize("mode", ["single", "sharded"])
 def test_a_replica_that_takes_over_releases_a_child(registry, replicas, mode):
     declare(registry)

@@ -95,7 +95,15 @@ spec:
         severity: critical
       annotations:
         summary: '{{ $labels.controller }}: {{ $value }} objects are queued, and no reconcile is finishing.'
-        description: Stuck reconciles occupy all workers. `opkit status` lists the reconciles and their durations.
+        description: Stuck reconciles occupy all workers, or a shared queue has none. `opkit status` lists the reconciles.
+    - alert: OperatorQueueDown
+      expr: count by (namespace, job) (opkit_backlog_up{namespace="webapp-operator-system",job="webapp-operator"} == 0) > 0
+      for: "5m"
+      labels:
+        severity: critical
+      annotations:
+        summary: '{{ $value }} processes of {{ $labels.job }} cannot use the shared queue.'
+        description: Check the PostgreSQL or Redis server. The operator's log has the error.
     - alert: OperatorRunStuck
       expr: |
         max by (namespace, job, controller) (workqueue_longest_running_processor_seconds{namespace="webapp-operator-system",job="webapp-operator"}) > 900
