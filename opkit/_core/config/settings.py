@@ -171,7 +171,7 @@ class LeaderElectionMode(enum.StrEnum):
 
 class OnStuck(enum.StrEnum):
     """
-    Select what happens when leadership is lost and a handler does not stop.
+    Select what happens when a handler does not stop after the loss of leadership, or of its claim in a shared queue.
 
     ```python
     settings = opkit.Settings()
@@ -183,7 +183,7 @@ class OnStuck(enum.StrEnum):
     """Stop the operator: `opkit run` exits with status 70, and `Operator.run` raises `LeadershipLost`."""
 
     LOG = "log"
-    """Log that a handler is still running after leadership was lost. Two replicas may then reconcile one object."""
+    """Log that the handler is still running, and reject its writes. Two replicas may then reconcile one object."""
 
 
 _NOTHING = object()
@@ -479,7 +479,7 @@ class LeaderElectionSettings(Group):
     """Seconds for which the operator's event loop may be blocked before the Lease is no longer renewed."""
 
     on_stuck: OnStuck = OnStuck.EXIT
-    """What happens when leadership is lost and a handler does not stop."""
+    """What happens when a handler does not stop after the loss of leadership, or of its claim in a shared queue."""
 
     sharding: Any = None
     """How objects are sharded in `SHARDED` mode: `opkit.Shards(...)` or an `opkit.Sharder`; `None` means by UID."""

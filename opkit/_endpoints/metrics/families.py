@@ -266,8 +266,8 @@ ALL = (
     Family(
         "opkit_backlog_lost_total",
         "counter",
-        "Number of reconciles that this worker cancelled because its heartbeat reached the shared (Redis "
-        "or PostgreSQL) queue too late, so that another worker may have taken over the object.",
+        "Number of reconciles that this worker cancelled because the shared (Redis or PostgreSQL) queue no longer had "
+        "their claim, so that another worker may have taken over the object.",
     ),
     Family(
         "opkit_backlog_unsent",
