@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from tests.e2e.shared_queue.processes import site
+from tests.e2e.shared_queue.processes import CONFIGMAPS, site
 from tests.support.client import eventually
 
 __all__ = ["site"]
@@ -22,6 +22,7 @@ postgres.TIMEOUT = redis.TIMEOUT = 2
 @opkit.startup()
 def configure(settings):
     settings.queue.visibility_timeout = 5
+    settings.reconcile.resync = None
 
 @opkit.reconcile("v1", "configmaps", label_selector="task")
 def reconcile(body):
@@ -54,6 +55,19 @@ def test_failing_objects_are_reported_until_they_are_fixed(site, watcher):
     site.edit("given-up", error="")
     eventually(lambda: watcher.metric("opkit_objects_failing") == [0], 60)
     assert "the provider rejects this plan" not in watcher.status()
+
+
+@pytest.mark.full
+def test_failure_is_removed_if_its_object_is_deleted_while_no_watcher_runs(site, watcher):
+    site.start("work")
+    site.add("given-up", "any", error="PermanentError")
+    eventually(lambda: watcher.metric("opkit_objects_failing") == [1], 60)
+    watcher.popen.kill()
+    watcher.popen.wait()
+    site.api.delete(f"{CONFIGMAPS}/given-up").ok()
+    restarted = site.start("watch")
+    assert eventually(lambda: restarted.metric("opkit_objects_failing")) == [0]
+    eventually(lambda: not any(restarted.metric("opkit_backlog_waiting")))
 
 
 @contextlib.contextmanager
