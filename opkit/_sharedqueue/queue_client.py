@@ -31,7 +31,6 @@ from opkit._sharedqueue.backend import (
     shift_times,
 )
 from opkit._sharedqueue.outbox import CompletionBuffer, Outbox
-from opkit._workqueue.requests import Request
 from opkit.errors import QueueBackendError, QueueBackendUnavailable
 
 logger = renamed_logger("opkit.shared_queue")
@@ -123,8 +122,8 @@ class QueueClient:
         self._list_failed: Callable[[int], Awaitable[Sequence[Entry]]] | None = getattr(backend, "failed_entries", None)
         self.lists_failures = self._list_failed is not None
         """Whether the backend can list the entries of failing objects. A custom backend may lack that."""
-        self.failure_listeners: dict[tuple[str, str], Callable[[Sequence[Request], float], None]] = {}
-        """By resource and controller: what gets the failing objects' requests, and the time that the list covers."""
+        self.failure_listeners: dict[tuple[str, str], Callable[[Sequence[Entry], float], None]] = {}
+        """By resource and controller: what gets the failing objects' entries, and the time that the list covers."""
         self._is_counted = False
         self._clock = clock
         self._leader_state = leader_state
@@ -402,14 +401,15 @@ class QueueClient:
             self._is_counted = False
             if not isinstance(error, QueueBackendUnavailable):  # the other loops log an outage
                 raise
-        await self._clock.sleep(max(_COUNTS, 100 * (self._clock.now() - begun)))
+        took = self._clock.now() - begun if self._is_counted else 0.0  # a timeout says nothing about the cost
+        await self._clock.sleep(max(_COUNTS, 100 * min(took, 1.0)))
 
     async def _report_failures(self, since: float) -> None:
         if self._list_failed is None:
             return
         failed = collections.defaultdict(list)
         for entry in await self._list_failed(_MAX_FAILURES):
-            failed[entry.resource, entry.controller].append(shift_times(entry, self._clock.now()).request)
+            failed[entry.resource, entry.controller].append(shift_times(entry, self._clock.now()))
         for place, listener in self.failure_listeners.items():
             listener(failed[place], since)
 

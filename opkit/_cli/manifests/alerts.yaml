@@ -51,10 +51,14 @@ groups:
           and
           sum by (namespace, job, controller) (increase(controller_runtime_reconcile_total[10m])) == 0
           and on (namespace, job) opkit_info
+          or
+          max by (namespace, job) (opkit_backlog_waiting{state="due"}) > 0
+          and
+          sum by (namespace, job) (increase(controller_runtime_reconcile_total[10m])) == 0
         for: 10m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.controller }}: {{ $value }} objects are queued, and no reconcile is finishing."
+          summary: "{{ or $labels.controller $labels.job }}: {{ $value }} objects are queued, and no reconcile is finishing."
           description: Stuck reconciles occupy all workers, or a shared queue has none. `opkit status` lists the reconciles.
 
       - alert: OperatorQueueDown

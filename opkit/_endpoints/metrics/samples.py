@@ -128,26 +128,12 @@ def _controller_gauges(operator: Operator, hosted: HostedSnapshot | None) -> Ite
             limit = hosted.host.settings.queueing.worker_limit or math.inf
         yield "controller_runtime_max_concurrent_reconciles", (name,), limit
         yield "controller_runtime_active_workers", (name,), len(running)
-        if (depth := _depth(operator, one)) is not None:
-            yield "workqueue_depth", (*queue, "0"), depth
         yield "workqueue_unfinished_work_seconds", queue, sum(running)
         yield "workqueue_longest_running_processor_seconds", queue, max(running, default=0.0)
         yield "opkit_objects_throttled", (name,), len(one.controller.throttle.waiting) if one is not None else 0
-        if one is None or operator._internals.queue_client is None:  # a shared queue is not counted by trigger
+        if one is None or operator._internals.queue_client is None:  # `opkit_backlog_waiting` counts a shared queue
+            yield "workqueue_depth", (*queue, "0"), one.depth() if one is not None else 0
             yield from (("opkit_requests_scheduled", (name, trigger), count) for trigger, count in scheduled.items())
-
-
-def _depth(operator: Operator, snapshot: ControllerSnapshot | None) -> int | None:
-    """Count a controller's due reconcile requests, or return `None` if this process does not know them."""
-    if snapshot is None:
-        return 0
-    if (queue_client := operator._internals.queue_client) is None:
-        return snapshot.depth()
-    if not (queue_client.puts and queue_client.has_counts):
-        return None
-    place = snapshot.served.resource.kind_name, snapshot.controller.name
-    due, _, _ = operator._internals.counters.shared_queue.counts.get(place, (0, 0, 0))
-    return due + snapshot.depth()
 
 
 def _scheduled(snapshot: ControllerSnapshot | None) -> dict[str, int]:

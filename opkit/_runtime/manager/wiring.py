@@ -431,7 +431,7 @@ class Wiring:
         ).serve
         shared_failures = None
         if mode.uncached_reader is not None and runtime.queue_client is not None:
-            shared_failures = SharedFailures(results, selector, selection, now)
+            shared_failures = SharedFailures(runtime.queue_client, results, selector, selection, now)
             runtime.queue_client.failure_listeners[resource.current.kind_name, plan.name] = shared_failures.update
             controller_queue.serve = mode.uncached_reader(
                 controller_queue.serve,

@@ -30,7 +30,7 @@ def reconcile(body):
         raise getattr(opkit, error)("the provider rejects this plan")
 """
 
-GAUGES = ("opkit_backlog_waiting", "opkit_backlog_held", "opkit_objects_failing", "workqueue_depth")
+GAUGES = ("opkit_backlog_waiting", "opkit_backlog_held", "opkit_objects_failing")
 
 
 @pytest.fixture

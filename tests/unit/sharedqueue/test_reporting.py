@@ -1,5 +1,6 @@
 """Test what the metrics and the status API show of a shared queue's failing objects and outages."""
 
+import asyncio
 import pickle
 
 import pytest
@@ -69,6 +70,23 @@ def test_a_failure_outlives_its_worker_and_the_watcher():
         assert values(group.operator, "opkit_objects_failing") == [1]
 
 
+def test_the_failure_of_an_object_that_is_deleted_during_its_run_leaves_the_queue():
+    registry = Registry()
+
+    @opkit.reconcile(APPS, resync=None, registry=registry)
+    async def reconcile():
+        await asyncio.sleep(5)
+        raise opkit.PermanentError("no such plan")
+
+    with Group(registry) as group:
+        group.start("a")
+        shop = group.add(APPS, "shop")
+        group.advance(2)
+        group.delete(shop)
+        group.advance(60)
+        assert len(group.calls()) == 1 and not group.data.waiting
+
+
 @pytest.mark.parametrize(("role", "expected"), [(Role.WATCH, []), (Role.ALL, [1])])
 def test_with_a_backend_that_lists_no_failures_only_a_process_that_runs_objects_has_the_gauge(
     monkeypatch, role, expected
@@ -80,7 +98,7 @@ def test_with_a_backend_that_lists_no_failures_only_a_process_that_runs_objects_
         assert values(group.operator, "opkit_objects_failing") == expected
 
 
-@pytest.mark.parametrize("name", ["opkit_backlog_waiting", "opkit_backlog_held", "workqueue_depth"])
+@pytest.mark.parametrize("name", ["opkit_backlog_waiting", "opkit_backlog_held", "opkit_objects_failing"])
 def test_the_gauges_of_the_backlog_are_absent_during_an_outage(group, name):
     add(group, 3)
     group.advance(20)

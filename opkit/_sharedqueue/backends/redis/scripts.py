@@ -356,14 +356,21 @@ end
 function commands.failed(limit)
   local found = {}
   for _, q in ipairs(all_queues()) do
-    for _, uid in ipairs(#found < limit and call('ZRANGE', q.failed, 0, limit - #found - 1) or {}) do
-      local names, claimed = string.match(call('HGET', q.held, uid) or '', '(%[[^\n]*)\n(.*)')
-      local entry = has_failed(call('HGET', q.entries, uid))
-        or has_failed(names and cjson.decode(names)[1] == q.controller and claimed)
-      if entry then
-        found[#found + 1] = {q.resource, q.controller, uid, entry}
-      else
-        call('ZREM', q.failed, uid)
+    local kept = 0
+    while #found < limit do
+      local uids = call('ZRANGE', q.failed, kept, kept + limit - #found - 1)
+      if #uids == 0 then
+        break
+      end
+      for _, uid in ipairs(uids) do
+        local names, claimed = string.match(call('HGET', q.held, uid) or '', '(%[[^\n]*)\n(.*)')
+        local entry = has_failed(call('HGET', q.entries, uid))
+          or has_failed(names and cjson.decode(names)[1] == q.controller and claimed)
+        if entry then
+          found[#found + 1], kept = {q.resource, q.controller, uid, entry}, kept + 1
+        else
+          call('ZREM', q.failed, uid)
+        end
       end
     end
   end

@@ -90,11 +90,15 @@ spec:
         and
         sum by (namespace, job, controller) (increase(controller_runtime_reconcile_total{namespace="shop-operator-system",job="shop-operator"}[10m])) == 0
         and on (namespace, job) opkit_info{namespace="shop-operator-system",job="shop-operator"}
+        or
+        max by (namespace, job) (opkit_backlog_waiting{state="due",namespace="shop-operator-system",job="shop-operator"}) > 0
+        and
+        sum by (namespace, job) (increase(controller_runtime_reconcile_total{namespace="shop-operator-system",job="shop-operator"}[10m])) == 0
       for: "10m"
       labels:
         severity: critical
       annotations:
-        summary: '{{ $labels.controller }}: {{ $value }} objects are queued, and no reconcile is finishing.'
+        summary: '{{ or $labels.controller $labels.job }}: {{ $value }} objects are queued, and no reconcile is finishing.'
         description: Stuck reconciles occupy all workers, or a shared queue has none. `opkit status` lists the reconciles.
     - alert: OperatorQueueDown
       expr: count by (namespace, job) (opkit_backlog_up{namespace="shop-operator-system",job="shop-operator"} == 0) > 0
