@@ -1,45 +1,51 @@
 """
-Keep the exceptions of log handlers and filters from interrupting the code that logs.
+Provide loggers whose handlers and filters can't interrupt the code that logs.
 
-`logging` leaves that to each handler's `emit`, and many don't do it.
+`logging` leaves it to each handler's `emit` to catch its exceptions, and many don't.
 """
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import functools
 import logging
 import sys
 
 from opkit._aliases.loggers import renamed_logger
-from opkit._aliases.names import LOGGERS
-from opkit._core.safe_text import escape_controls
 from opkit._redaction.text import redact
 
-# All of opkit's loggers, because many modules are imported only on demand.
-OPKIT_LOGGERS = (
-    "opkit", "opkit.activities", "opkit.apiserver", "opkit.apiserver.server", "opkit.apiserver.state", "opkit.cluster",
-    "opkit.coordinator", "opkit.discovery", "opkit.events", "opkit.filters", "opkit.finalizers", "opkit.http",
-    "opkit.lease", "opkit.metrics", "opkit.objects", "opkit.operator", "opkit.polling", "opkit.run", "opkit.secondary",
-    "opkit.shared_queue", "opkit.simulation", "opkit.store", "opkit.testing", "opkit.watchdog", "opkit.watches",
-    "opkit.webhooks", *LOGGERS,
-)  # fmt: skip
+
+def get_logger(name: str) -> logging.Logger:
+    """Return the logger with this name, guarded against the exceptions of its handlers and filters."""
+    return _guarded(logging.getLogger(name))
 
 
-def guard_loggers() -> None:
-    """Make the loggers of opkit and asyncio, and kopf's existing ones, report such exceptions instead of raising."""
-    of_kopf = [name for name in list(logging.root.manager.loggerDict) if name.startswith("kopf.")]
-    named = map(logging.getLogger, (*OPKIT_LOGGERS, "asyncio", *of_kopf))
-    for logger in (*named, *map(renamed_logger, LOGGERS.values())):
-        vars(logger).setdefault("handle", functools.partial(_handle, logger))
+def get_renamed_logger(name: str) -> logging.Logger:
+    """Return a guarded logger that also obeys the configuration of its legacy name."""
+    return _guarded(renamed_logger(name))
+
+
+def guard_library_loggers() -> None:
+    """Guard the existing loggers of kopf and asyncio, which also log in the operator's tasks."""
+    for name, logger in list(logging.root.manager.loggerDict.items()):
+        if name.partition(".")[0] in ("kopf", "asyncio") and isinstance(logger, logging.Logger):
+            _guarded(logger)
+
+
+def _guarded(logger: logging.Logger) -> logging.Logger:
+    vars(logger).setdefault("handle", functools.partial(_handle, logger))
+    return logger
 
 
 def _handle(logger: logging.Logger, record: logging.LogRecord) -> None:
     try:
         type(logger).handle(logger, record)
-    except (Exception, asyncio.CancelledError) as error:
-        report_failure(record, error)
+    except BaseException as error:
+        asyncio = sys.modules.get("asyncio")  # importing it would slow `import opkit`
+        if not isinstance(error, (Exception, asyncio.CancelledError) if asyncio else Exception):
+            raise
+        with contextlib.suppress(Exception):  # standard error may be the cause
+            report_failure(record, error)
 
 
 def report_failure(record: logging.LogRecord, error: BaseException) -> None:
@@ -47,7 +53,7 @@ def report_failure(record: logging.LogRecord, error: BaseException) -> None:
     message = str(record.msg)
     with contextlib.suppress(Exception):  # the arguments may be the cause
         message = record.getMessage()
-    text = f"A log handler or filter raised {error!r} for this {record.levelname} record of {record.name}: {message}"
     errors = [one for one in (error, *(record.exc_info or ())) if isinstance(one, BaseException)]
-    with contextlib.suppress(Exception):  # so may standard error
-        sys.stderr.write(escape_controls(redact(text, *errors)).replace("\n", "\n  ") + "\n")
+    # `repr` escapes line feeds and control characters.
+    cause, message = (repr(redact(text, *errors)) for text in (f"{type(error).__name__}: {error}", message))
+    sys.stderr.write(f"Logging failed with {cause} for this {record.levelname} record of {record.name}: {message}\n")

@@ -19,12 +19,13 @@ from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Any
 
 from opkit._core.reconcile.report import Outcome, Report, run_id
+from opkit._logging import get_logger
 
 if TYPE_CHECKING:
     from opentelemetry.context import Context
     from opentelemetry.trace import Tracer
 
-logger = logging.getLogger("opkit.operator")
+logger = get_logger("opkit.operator")
 
 Attributes = dict[str, Any]
 

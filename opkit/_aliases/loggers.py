@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import functools
 import logging
 
 from opkit._aliases.names import LOGGERS
 
 
-@functools.cache
 def renamed_logger(name: str) -> logging.Logger:
     """Return a logger for records with this name, which obeys the configuration of both that and its legacy name."""
     (old,) = (old for old, new in LOGGERS.items() if new == name)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 import functools
-import logging
 import os
 from collections.abc import Callable
 from pathlib import Path
@@ -16,6 +15,7 @@ import click
 from opkit._cli.connection_options import embedded_environment
 from opkit._cli.failure import report_errors
 from opkit._files.crd_files import crds_in
+from opkit._logging import get_logger
 from opkit._registry.plan.plan import Plan
 
 if TYPE_CHECKING:
@@ -58,7 +58,7 @@ class ClusterOptions:
 
             files = (file for path in self.apply for file in files_in(Path(path)))
             for warning in check_supplied_crds(plan, crds_in(files)):
-                logging.getLogger("opkit.operator").warning("%s.", warning)
+                get_logger("opkit.operator").warning("%s.", warning)
 
     def reserve_embedded(
         self, namespaces: tuple[str, ...], loop_factory: Callable[[], asyncio.AbstractEventLoop] | None

@@ -11,7 +11,6 @@ import contextlib
 import dataclasses
 import functools
 import importlib.util
-import logging
 from collections.abc import AsyncIterator, Callable, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol
@@ -23,6 +22,7 @@ from opkit._cli.failure import Failure
 from opkit._cli.reload.worker import current_dev_child
 from opkit._cli.supervisor.membership import current_worker
 from opkit._endpoints.server.address import Address, is_loopback, parse_address, parse_url
+from opkit._logging import get_logger
 
 if TYPE_CHECKING:
     from ssl import SSLContext
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from opkit._endpoints.status.authentication import Authenticator, TokenCheck
     from opkit._runtime.operator import Operator
 
-logger = logging.getLogger("opkit.metrics")
+logger = get_logger("opkit.metrics")
 
 
 class RouteProvider(Protocol):

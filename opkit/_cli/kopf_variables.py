@@ -11,7 +11,6 @@ import contextlib
 import dataclasses
 import importlib.machinery
 import importlib.util
-import logging
 import os
 import re
 from collections.abc import Callable, Iterator
@@ -24,8 +23,9 @@ from click.core import ParameterSource
 from opkit._cli.logs import LogFormat
 from opkit._core.api import namespace_patterns
 from opkit._endpoints.server.address import parse_address, parse_url
+from opkit._logging import get_logger
 
-logger = logging.getLogger("opkit.run")
+logger = get_logger("opkit.run")
 
 ELECTION = "for several replicas, use --leader-election single --lease NAME"
 

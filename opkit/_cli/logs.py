@@ -20,8 +20,8 @@ from pathlib import Path
 from typing import Any
 
 from opkit import _tracing
+from opkit._aliases.names import LOGGERS
 from opkit._core.safe_text import escape_controls
-from opkit._logging import OPKIT_LOGGERS, guard_loggers
 from opkit._redaction.records import redact_field, redact_message
 from opkit._redaction.text import redact
 from opkit._runtime.handlers.run import current_run
@@ -83,6 +83,15 @@ def _is_standard(file: str) -> bool:
 _FULL = "[%(asctime)s] %(name)-20.20s [%(levelname)-8.8s] %(message)s"
 # opkit reports the relevant problems of these libraries itself, without repetition.
 _NOISY = ("aiohttp", "kopf", "urllib3", "kubernetes")
+
+# All of opkit's loggers. They are created up front to protect them from `logging.config`.
+_OPKIT_LOGGERS = (
+    "opkit", "opkit.activities", "opkit.apiserver", "opkit.apiserver.server", "opkit.apiserver.state", "opkit.cluster",
+    "opkit.coordinator", "opkit.discovery", "opkit.events", "opkit.filters", "opkit.finalizers", "opkit.http",
+    "opkit.lease", "opkit.metrics", "opkit.objects", "opkit.operator", "opkit.polling", "opkit.run", "opkit.secondary",
+    "opkit.shared_queue", "opkit.simulation", "opkit.store", "opkit.testing", "opkit.watchdog", "opkit.watches",
+    "opkit.webhooks", *LOGGERS,
+)  # fmt: skip
 
 
 class LogFormat(enum.StrEnum):
@@ -151,7 +160,6 @@ def configure(
     for name in _NOISY:
         logging.getLogger(name).setLevel(logging.NOTSET if debug else logging.CRITICAL)
     protect_loggers()
-    guard_loggers()
     # asyncio's errors are the only report of failures in tasks that handlers never await.
     logging.getLogger("asyncio").setLevel(logging.NOTSET if debug else logging.ERROR)
 
@@ -168,7 +176,7 @@ def protect_loggers() -> None:
     By default it disables all existing loggers, which users rarely intend. Levels, handlers and setting `disabled`
     directly still work.
     """
-    for name in OPKIT_LOGGERS:
+    for name in _OPKIT_LOGGERS:
         logger = logging.getLogger(name)
         if type(logger) is logging.Logger:
             logger.__class__ = _ProtectedLogger

@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 import dataclasses
 import functools
-import logging
 import os
 import socket
 import sys
@@ -33,6 +32,7 @@ from opkit._cli.webhook_options import WebhookOptions, check_webhooks, webhook_o
 from opkit._core.config.settings import LeaderElectionMode, ReconcileStrategy, Settings
 from opkit._endpoints.status.local_socket import serving_status
 from opkit._leaderelection.pod_identity import PodIdentity
+from opkit._logging import get_logger
 from opkit._registry.loader import load
 from opkit._registry.loader.isolation import import_library
 from opkit._runtime.operator import Operator
@@ -44,7 +44,7 @@ if TYPE_CHECKING:
     from opkit._cli.summary import Summary
     from opkit._cli.until_idle import IdleWatch
 
-logger = logging.getLogger("opkit.run")
+logger = get_logger("opkit.run")
 
 # Seconds to wait for cancelled tasks at exit.
 _CANCEL_TIMEOUT = 1.0

@@ -26,6 +26,7 @@ from types import FrameType, TracebackType
 from typing import NoReturn, Protocol
 
 from opkit._core.config.settings import Settings
+from opkit._logging import get_logger
 
 _NO_DESCRIPTOR = -1
 
@@ -134,7 +135,7 @@ def _reset() -> None:
     _unblock()
 
 
-logger = logging.getLogger("opkit.run")
+logger = get_logger("opkit.run")
 
 # Seconds after the grace period for the operator to clean up the handlers that it cancelled.
 _CLEANUP_TIME = 5.0

@@ -6,7 +6,6 @@ import contextlib
 import dataclasses
 import functools
 import importlib.util
-import logging
 import re
 import socket
 import ssl
@@ -19,6 +18,7 @@ import click
 from opkit._cli.failure import Failure
 from opkit._cli.supervisor.membership import current_worker
 from opkit._endpoints.server.address import Address, parse_address
+from opkit._logging import get_logger
 
 if TYPE_CHECKING:
     from opkit._cli.endpoints import EndpointOptions
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from opkit._registry.plan.plan import Plan
     from opkit._runtime.operator import Operator
 
-logger = logging.getLogger("opkit.run")
+logger = get_logger("opkit.run")
 
 # The --webhook-certs value that selects generated certificates. Write `./auto` for a directory of that name.
 _AUTO = "auto"

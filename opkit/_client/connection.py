@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 import functools
 import itertools
-import logging
 import os
 import threading
 import urllib.parse
@@ -30,9 +29,10 @@ from opkit._client.transport.server_warnings import ServerWarnings
 from opkit._client.transport.sessions import HttpSessions, LiveCredentials, Session
 from opkit._core.api.body import Raw, serialize
 from opkit._core.safe_text import without_credentials
+from opkit._logging import get_logger
 from opkit.errors import ApiError, CredentialsError, Unreachable
 
-logger = logging.getLogger("opkit.cluster")
+logger = get_logger("opkit.cluster")
 
 OnAttempt = Callable[[str, str, str, float | None], None]
 """

@@ -9,7 +9,6 @@ used.
 from __future__ import annotations
 
 import asyncio
-import logging
 import random
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Protocol
@@ -22,9 +21,10 @@ from opkit._core.api.protocol import Mark, Topology, WatchScope
 from opkit._core.api.resolution import resolution_error, unresolved
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.timing.backoff import Backoff, RateLimit
+from opkit._logging import get_logger
 from opkit.errors import ApiError, Forbidden, NotFound
 
-logger = logging.getLogger("opkit.discovery")
+logger = get_logger("opkit.discovery")
 
 # No response, bad credentials and throttling affect all requests, not one API version.
 _SERVER_WIDE = (0, 401, 429)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 import threading
 from typing import Any
 
@@ -11,10 +10,11 @@ from opkit._core.api.health import NOT_OBSERVED, OBSERVED_GENERATION
 from opkit._core.bounded_dict import BoundedDict
 from opkit._core.reconcile.report import object_reference
 from opkit._crd.health_status import HEALTH_FIELDS, validate_status
+from opkit._logging import get_logger
 from opkit._redaction.inputs import repeated_inputs, with_inputs
 from opkit.errors import InvalidObject
 
-logger = logging.getLogger("opkit.objects")
+logger = get_logger("opkit.objects")
 
 DEFAULT_STATUS = {OBSERVED_GENERATION: NOT_OBSERVED}
 """The status of a new object, if its CRD has the health fields."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 import math
 from collections.abc import Callable, Collection
 from typing import Protocol
@@ -12,9 +11,10 @@ from opkit._core.timing.clock import Clock
 from opkit._leaderelection.elector import NEVER, ElectionStatus
 from opkit._leaderelection.shard_ownership import Sharder
 from opkit._leaderelection.state import ElectionState
+from opkit._logging import get_logger
 from opkit.errors import describe
 
-logger = logging.getLogger("opkit.lease")
+logger = get_logger("opkit.lease")
 
 # Seconds before a failed elector is restarted.
 _PAUSE = 2.0

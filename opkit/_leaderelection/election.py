@@ -11,7 +11,6 @@ import asyncio
 import contextlib
 import dataclasses
 import functools
-import logging
 import random
 from collections.abc import Callable, Collection
 from typing import Protocol
@@ -29,9 +28,10 @@ from opkit._leaderelection.permissions import NEEDED, NEEDED_FOR_SHARDING, revie
 from opkit._leaderelection.pod_identity import PodIdentity
 from opkit._leaderelection.shard_elector import ShardElector
 from opkit._leaderelection.shard_ownership import Shards
+from opkit._logging import get_logger
 from opkit.errors import ApiError, StartupError
 
-logger = logging.getLogger("opkit.lease")
+logger = get_logger("opkit.lease")
 
 # Seconds to release the Lease: three attempts of one second each, and one read.
 _RELEASE = 4.0

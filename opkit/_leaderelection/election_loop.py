@@ -10,7 +10,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import dataclasses
-import logging
 import math
 import random
 from collections.abc import Callable, Sequence
@@ -21,9 +20,10 @@ from opkit._core.api.resource import Resource
 from opkit._core.timing.clock import Clock
 from opkit._leaderelection.elector import ElectionStatus, ElectionTimings, LeaseElector, LeaseRequest
 from opkit._leaderelection.state import ElectionState
+from opkit._logging import get_logger
 from opkit.errors import ApiError, Unreachable
 
-logger = logging.getLogger("opkit.lease")
+logger = get_logger("opkit.lease")
 
 LEASES = Resource("coordination.k8s.io", "v1", "leases", kind="Lease")
 

@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 from collections.abc import Callable, Iterator
 
+from opkit._logging import get_logger
 from opkit._registry.changes import Changes
 from opkit._registry.declarations.declarations import Declaration, Mistake, SourceLocation
 from opkit._registry.registry import Registry, default_registry
 
-logger = logging.getLogger("opkit.operator")
+logger = get_logger("opkit.operator")
+
+# The virtual seconds in which a test can restart its operator after it has added a handler between two steps.
+_TIME_TO_RESTART = 1.0
 
 
 @contextlib.contextmanager
@@ -30,10 +33,11 @@ def warn_of_late_declarations(registry: Registry, is_stopping: Callable[[], bool
             )
 
     def warn_soon(source: Changes, declaration: Declaration | Mistake) -> None:
-        # Between two steps of an event injector, a test may use the default registry for another operator.
-        if source is own or loop.is_running():
-            with contextlib.suppress(RuntimeError):  # the loop is closed
+        with contextlib.suppress(RuntimeError):  # the loop is closed
+            if loop.is_running():
                 loop.call_soon_threadsafe(warn, source, declaration)
+            elif source is own:  # between its steps, a test may use the default registry for another operator
+                loop.call_later(_TIME_TO_RESTART, warn, source, declaration)
 
     for declaration in list(own.uncompiled.values()):
         warn(own, declaration)

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import dataclasses
-import logging
 import random
 from collections.abc import AsyncIterator, Callable, Collection, Mapping
 from pathlib import Path
@@ -29,7 +28,7 @@ from opkit._core.reconcile.triggers import Trigger
 from opkit._core.timing.clock import Clock, LoopClock, SuspendAwareClock, moment, time_of
 from opkit._leaderelection.leader_state import LeaderState
 from opkit._leaderelection.leadership import Leadership
-from opkit._logging import guard_loggers
+from opkit._logging import get_logger, guard_library_loggers
 from opkit._redaction.records import redact_loggers
 from opkit._registry.declarations.binding import protect_bound
 from opkit._registry.plan.crd_ownership import unreconciled_crds
@@ -301,7 +300,7 @@ class Operator:
         `LeadershipLost`.
         """
         redact_loggers()
-        guard_loggers()
+        guard_library_loggers()
         if namespaces and clusterwide:
             raise TypeError("pass either namespaces or clusterwide, not both")
         if isinstance(namespaces, str):
@@ -311,10 +310,10 @@ class Operator:
         self._registry = registry or default_registry()
         self.plan: Plan = self._registry.compile(self.settings)
         for warning in unreconciled_crds(self.plan):
-            logging.getLogger("opkit.operator").warning("%s.", warning)
+            get_logger("opkit.operator").warning("%s.", warning)
         patterns = namespace_patterns.split(namespaces)
         if problem := namespace_patterns.separate_exclusion(patterns):
-            logging.getLogger("opkit.operator").warning("The namespace pattern %s.", problem)
+            get_logger("opkit.operator").warning("The namespace pattern %s.", problem)
         self._namespaces = frozenset(patterns)
         # No namespaces means all, as in kopf, but without its warning.
         self._clusterwide = clusterwide or not namespaces

@@ -18,10 +18,11 @@ from types import FrameType, TracebackType
 from typing import Any
 
 from opkit._core.reconcile.report import object_reference
+from opkit._logging import get_logger
 from opkit._runtime.handlers.run import Run
 from opkit._runtime.handlers.stacks import call_in, describe_frame, is_user_code
 
-logger = logging.getLogger("opkit.watchdog")
+logger = get_logger("opkit.watchdog")
 
 LIMIT = 1.0
 """The seconds for which one callback may block the event loop before a warning is logged."""

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
@@ -16,11 +15,12 @@ from opkit._crd.placeholders import permissive_version
 from opkit._files.crd_files import distinct_crds, find_crds, is_v1, read_named_crds
 from opkit._files.generated_crds import is_generated
 from opkit._files.reader import FileError
+from opkit._logging import get_logger
 from opkit._registry.plan.crd_ownership import rejection_hint
 from opkit._registry.plan.plan import Plan
 from opkit.errors import ApiError
 
-logger = logging.getLogger("opkit.testing")
+logger = get_logger("opkit.testing")
 
 
 def crds_of(store: ClusterStore) -> Endpoint:

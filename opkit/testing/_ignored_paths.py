@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import difflib
 import itertools
-import logging
 from collections.abc import Iterable, Sequence
 
 from opkit._core.config.defaults import DECLARATION, Defaults
+from opkit._logging import get_logger
 
-logger = logging.getLogger("opkit.testing")
+logger = get_logger("opkit.testing")
 
 
 def describe_unused(ignore: Iterable[str], known_paths: Iterable[str]) -> list[str]:

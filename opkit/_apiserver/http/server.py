@@ -7,7 +7,6 @@ Failures are returned as Status objects. An internal error is logged and returns
 from __future__ import annotations
 
 import hmac
-import logging
 import os
 import secrets
 import socket
@@ -27,9 +26,10 @@ from opkit._apiserver.http.protobuf import swagger
 from opkit._apiserver.http.routes import NoSuchPath
 from opkit._apiserver.store import ClusterStore
 from opkit._core.api.body import Raw
+from opkit._logging import get_logger
 from opkit.errors import ApiError
 
-logger = logging.getLogger("opkit.apiserver.server")
+logger = get_logger("opkit.apiserver.server")
 
 _VERSION = {
     "major": "1",

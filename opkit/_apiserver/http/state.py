@@ -10,7 +10,6 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import json
-import logging
 import os
 import tempfile
 from collections.abc import Callable, Iterable
@@ -24,9 +23,10 @@ from opkit._apiserver.storage.records import Record, encode
 from opkit._apiserver.store import ClusterStore
 from opkit._core.api.body import Raw
 from opkit._core.api.marks import STORED_VERSION_ANNOTATION
+from opkit._logging import get_logger
 from opkit.errors import OpkitError
 
-logger = logging.getLogger("opkit.apiserver.state")
+logger = get_logger("opkit.apiserver.state")
 
 # New defaults or merge rules of built-in kinds change the format too, and need a migration.
 _FORMAT = 2

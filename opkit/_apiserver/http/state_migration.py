@@ -7,8 +7,6 @@ migration step leaves a current object unchanged.
 
 from __future__ import annotations
 
-import logging
-
 from opkit._apiserver.admission import bodies
 from opkit._apiserver.builtins import additions
 from opkit._apiserver.http.state_managed_fields import migrate_managed_fields
@@ -21,8 +19,9 @@ from opkit._apiserver.writes import node_ports
 from opkit._core.api.body import Raw, clone
 from opkit._kubemodel import decoding, types
 from opkit._kubemodel.errors import DecodeError
+from opkit._logging import get_logger
 
-logger = logging.getLogger("opkit.apiserver.state")
+logger = get_logger("opkit.apiserver.state")
 
 
 class Migration:

@@ -13,7 +13,6 @@ import functools
 import importlib.util
 import ipaddress
 import json
-import logging
 import re
 from collections.abc import Iterator
 from typing import Any
@@ -25,8 +24,9 @@ from opkit._apiserver.schemas.checks import NOTHING, same
 from opkit._core.api import quantities
 from opkit._core.api.body import Raw
 from opkit._kubemodel.structure import SchemaNode
+from opkit._logging import get_logger
 
-logger = logging.getLogger("opkit.simulation")
+logger = get_logger("opkit.simulation")
 
 KEYWORD = "x-kubernetes-validations"
 _BLOCKING = frozenset(

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import importlib
-import logging
 import socket
 import threading
 from collections.abc import AsyncIterator, Iterator
@@ -19,12 +18,13 @@ from opkit._cli.child_process import stop_orphan
 from opkit._cli.supervisor.link import Progress, accept
 from opkit._core.timing.clock import LoopClock
 from opkit._endpoints.status.recent import RecentCounters
+from opkit._logging import get_logger
 
 if TYPE_CHECKING:
     from opkit._endpoints.server.routes import RouteGroup
     from opkit._runtime.operator import Operator
 
-logger = logging.getLogger("opkit.run")
+logger = get_logger("opkit.run")
 
 # Seconds between progress checks during startup.
 _POLL_INTERVAL = 0.05

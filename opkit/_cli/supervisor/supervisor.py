@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 import os
 import secrets
 import signal
@@ -23,8 +22,9 @@ from opkit._cli.supervisor.link import Progress
 from opkit._cli.supervisor.worker import WorkerInfo
 from opkit._core.timing.backoff import exponential
 from opkit._leaderelection.pod_identity import PodIdentity
+from opkit._logging import get_logger
 
-logger = logging.getLogger("opkit.run")
+logger = get_logger("opkit.run")
 
 # The restart delay in seconds doubles each time, and resets after a process has run for `_LONG` seconds.
 _FIRST_DELAY, _MAX_DELAY = 0.5, 30.0

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import dataclasses
 import datetime
-import logging
 import os
 import threading
 import time
@@ -17,9 +16,10 @@ from collections.abc import Callable, Sequence
 from typing import Generic, TypeVar
 
 from opkit._core.timing.clock import time_of_day
+from opkit._logging import get_logger
 from opkit.errors import CredentialsError
 
-logger = logging.getLogger("opkit.cluster")
+logger = get_logger("opkit.cluster")
 
 T = TypeVar("T")
 

@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 import importlib
-import logging
 import sys
 import urllib.parse
 
 from opkit._client.injected.credentials import ClientCredentials, CredentialSource
 from opkit._client.transport.server_warnings import ServerWarnings
+from opkit._logging import get_logger
 from opkit.errors import CredentialsError
 
-logger = logging.getLogger("opkit.cluster")
+logger = get_logger("opkit.cluster")
 
 
 def configure_defaults(source: CredentialSource, *, replace: bool) -> None:

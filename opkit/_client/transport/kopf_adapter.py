@@ -37,12 +37,12 @@ from opkit._client.transport.kopf_watch_session import Send, WatchSession
 from opkit._core.api.protocol import Batch, WatchEvent, WatchScope
 from opkit._core.api.resource import ResourceSelector, path_segment
 from opkit._core.timing.clock import time_of_day
-from opkit._logging import guard_loggers
+from opkit._logging import get_logger, guard_library_loggers
 from opkit._redaction.text import redact
 from opkit.errors import ApiError, CredentialsError, Unreachable
 
-logger = logging.getLogger("opkit.cluster")
-guard_loggers()  # kopf may be imported after the operator was created
+logger = get_logger("opkit.cluster")
+guard_library_loggers()  # kopf may be imported after the operator was created
 
 _EVENT_TYPES = frozenset({"ADDED", "MODIFIED", "DELETED", "BOOKMARK"})
 

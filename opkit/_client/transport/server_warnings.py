@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-import logging
 import re
 import threading
 from collections.abc import Iterable
 
 from opkit._core.bounded_dict import BoundedDict
 from opkit._core.safe_text import escape_line
+from opkit._logging import get_logger
 
-logger = logging.getLogger("opkit.cluster")
+logger = get_logger("opkit.cluster")
 
 # RFC 7234: code, agent and quoted text. Kubernetes uses only code 299, and a proxy may join headers with commas.
 _WARNING = re.compile(r'(?:^|,)\s*299 [^\s"]+ "((?:[^"\\]|\\.)*+)"')

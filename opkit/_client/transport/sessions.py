@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import dataclasses
-import logging
 import ssl
 import urllib.parse
 
@@ -18,9 +17,10 @@ from opkit._client.auth.credential_cache import CredentialCache
 from opkit._client.auth.proxies import checked_proxy
 from opkit._client.transport.fence import Fence
 from opkit._client.transport.http import Transport
+from opkit._logging import get_logger
 from opkit.errors import CredentialsError
 
-logger = logging.getLogger("opkit.cluster")
+logger = get_logger("opkit.cluster")
 
 
 @dataclasses.dataclass(frozen=True, slots=True, eq=False)

@@ -7,16 +7,16 @@ Internally, a body is shared, read-only decoded JSON (`Raw`). Handlers get a pri
 from __future__ import annotations
 
 import json
-import logging
 import re
 from typing import Any
 
 from opkit._core.api.json_errors import error_for
 from opkit._core.api.placeholder import Placeholder
 from opkit._core.api.yaml_dumps import DumpableDict
+from opkit._logging import get_logger
 from opkit.errors import Invalid
 
-logger = logging.getLogger("opkit.objects")
+logger = get_logger("opkit.objects")
 
 Raw = dict[str, Any]
 """A decoded JSON object. Treated as read-only everywhere inside opkit."""

@@ -7,7 +7,6 @@ Samples are read in the event loop and rendered in a thread. Concurrent scrapes 
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING
 
@@ -20,11 +19,12 @@ from opkit._endpoints.metrics.collector import metrics_of
 from opkit._endpoints.metrics.families import Family
 from opkit._endpoints.metrics.samples import Sample, read, versions
 from opkit._endpoints.server.routes import RouteGroup
+from opkit._logging import get_logger
 
 if TYPE_CHECKING:
     from opkit._runtime.operator import Operator
 
-logger = logging.getLogger("opkit.metrics")
+logger = get_logger("opkit.metrics")
 
 # Sent whatever the client accepts, because other formats spell bucket bounds differently.
 _TYPE = "text/plain; version=0.0.4; charset=utf-8"

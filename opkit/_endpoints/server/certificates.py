@@ -14,10 +14,10 @@ import tempfile
 from collections.abc import AsyncIterator
 from pathlib import Path
 
-from opkit._aliases.loggers import renamed_logger
 from opkit._files import reader
+from opkit._logging import get_renamed_logger
 
-logger = renamed_logger("opkit.http")
+logger = get_renamed_logger("opkit.http")
 
 _INTERVAL = 10.0
 

@@ -15,14 +15,14 @@ from pathlib import Path
 import aiohttp.typedefs
 import aiohttp.web
 
-from opkit._aliases.loggers import renamed_logger
 from opkit._endpoints.server.address import ALL_INTERFACES, Address
 from opkit._endpoints.server.certificates import Certificates
 from opkit._endpoints.server.lag import meter
 from opkit._endpoints.server.private import PrivateRunner
 from opkit._endpoints.server.routes import HttpEndpoint, RouteGroup
+from opkit._logging import get_renamed_logger
 
-logger = renamed_logger("opkit.http")
+logger = get_renamed_logger("opkit.http")
 
 # Seconds for in-flight responses to finish when a listener closes.
 _SHUTDOWN_TIMEOUT = 1.0

@@ -8,12 +8,13 @@ response. It has no option against that, so these subclasses replace both messag
 from __future__ import annotations
 
 import asyncio
-import logging
 from typing import Any
 
 import aiohttp.web
 
-logger = logging.getLogger("opkit.webhooks")
+from opkit._logging import get_logger
+
+logger = get_logger("opkit.webhooks")
 
 # Seconds. Longer than the API server's 90, so that it never sends a request on a connection that is being closed.
 _IDLE_TIMEOUT = 120.0

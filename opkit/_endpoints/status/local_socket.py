@@ -12,15 +12,15 @@ import socket
 from collections.abc import AsyncIterator, Callable
 from typing import TYPE_CHECKING
 
-from opkit._aliases.loggers import renamed_logger
 from opkit._endpoints.status import sockets
 from opkit._endpoints.status.recent import RecentCounters
+from opkit._logging import get_renamed_logger
 
 if TYPE_CHECKING:
     from opkit._endpoints.server.routes import RouteGroup
     from opkit._runtime.operator import Operator
 
-logger = renamed_logger("opkit.http")
+logger = get_renamed_logger("opkit.http")
 
 
 Load = Callable[[], "RouteGroup"]

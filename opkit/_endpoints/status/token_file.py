@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import os
 
-from opkit._aliases.loggers import renamed_logger
 from opkit._endpoints.status.authentication import Rejection, static_token_check
 from opkit._files import reader
+from opkit._logging import get_renamed_logger
 
-logger = renamed_logger("opkit.http")
+logger = get_renamed_logger("opkit.http")
 
 
 def read_token(file: str) -> str:

@@ -37,12 +37,13 @@ from opkit._endpoints.server.certificates import SwitchingContext, reads
 from opkit._endpoints.webhooks import pki
 from opkit._endpoints.webhooks.bundles import Service, Target, targets
 from opkit._endpoints.webhooks.pki import Chain, KeyPair
+from opkit._logging import get_logger
 from opkit.errors import AlreadyExists, ApiError, Conflict, CredentialsError, Invalid, NotFound
 
 if TYPE_CHECKING:
     from opkit._runtime.operator import Operator
 
-logger = logging.getLogger("opkit.webhooks")
+logger = get_logger("opkit.webhooks")
 
 # cert-manager keeps the annotations of a Secret that it takes over.
 _CERT_MANAGER = "cert-manager.io/certificate-name"

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import functools
 import json
-import logging
 import math
 import re
 import traceback
@@ -21,12 +20,13 @@ import aiohttp.web
 from opkit._core.api.body import serialize
 from opkit._core.counters import WebhookCounters
 from opkit._endpoints.server.routes import RouteGroup
+from opkit._logging import get_logger
 from opkit._runtime.webhooks.reviews import MalformedReview
 
 if TYPE_CHECKING:
     from opkit._runtime.operator import Operator
 
-logger = logging.getLogger("opkit.webhooks")
+logger = get_logger("opkit.webhooks")
 
 MAX_BODY = 7 * 1024 * 1024
 """The size limit of a request body after decompression, as in controller-runtime: two objects, and some metadata."""

@@ -8,7 +8,6 @@ called, because with `--processes` all children share the socket, and a starting
 from __future__ import annotations
 
 import contextlib
-import logging
 import socket
 import ssl
 from collections.abc import AsyncIterator, Callable, Sequence
@@ -19,11 +18,12 @@ import aiohttp.web
 from opkit._endpoints.server import listeners
 from opkit._endpoints.server.address import Address
 from opkit._endpoints.webhooks.routes import route_group
+from opkit._logging import get_logger
 
 if TYPE_CHECKING:
     from opkit._runtime.operator import Operator
 
-logger = logging.getLogger("opkit.webhooks")
+logger = get_logger("opkit.webhooks")
 
 SHUTDOWN_DELAY = 5.0
 """The seconds for which a stopping operator still serves, so that its Service has time to drop the pod."""

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import dataclasses
 import functools
-import logging
 from collections.abc import Callable
 from typing import Any
 
@@ -19,8 +18,9 @@ from opkit._core.api.yaml_dumps import DumpableDict
 from opkit._core.config.defaults import DECLARATION
 from opkit._crd.objects import Object, as_json
 from opkit._crd.type_caches import cached_by_type
+from opkit._logging import get_logger
 
-logger = logging.getLogger("opkit.operator")
+logger = get_logger("opkit.operator")
 
 
 @dataclasses.dataclass(eq=False, slots=True)

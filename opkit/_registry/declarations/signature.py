@@ -11,7 +11,6 @@ import dataclasses
 import enum
 import functools
 import inspect
-import logging
 import re
 import types
 import typing
@@ -20,6 +19,7 @@ from typing import Any
 
 from opkit._crd.library_objects import is_typed_model, model_name, model_resource, version_problem
 from opkit._crd.objects import Object, is_model
+from opkit._logging import get_logger
 from opkit._registry.declarations.arguments import ARGUMENTS, ArgumentGroup, names
 from opkit._registry.declarations.binding import bound_names, keeps_default, parameters_of
 from opkit._registry.declarations.dual_dicts import DualParameter
@@ -116,7 +116,7 @@ def _client_from_string(text: str) -> tuple[str, str]:
     return next((library for library, (wanted, _) in _CLIENTS.items() if name == wanted), ""), name
 
 
-logger = logging.getLogger("opkit.operator")
+logger = get_logger("opkit.operator")
 
 _PARTS = ("spec", "status")
 

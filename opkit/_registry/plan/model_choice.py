@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import dataclasses
 import functools
-import logging
 import operator
 import sys
 import types
@@ -15,13 +14,14 @@ from opkit._core.api.resource import ResourceSelector
 from opkit._core.config.defaults import DECLARATION
 from opkit._crd.library_objects import is_typed_model
 from opkit._crd.objects import Object, is_model, is_resource_class
+from opkit._logging import get_logger
 from opkit._registry.declarations.declarations import SourceLocation
 from opkit._registry.declarations.signature import alternatives
 from opkit._registry.plan import resources
 from opkit._registry.plan.problems import Problems
 from opkit._registry.plan.resource_names import parameter_names
 
-logger = logging.getLogger("opkit.operator")
+logger = get_logger("opkit.operator")
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Collection
 
 from opkit._core.api import namespace_patterns
 from opkit._core.api.body import Raw
 from opkit._core.api.resource import Resource
+from opkit._logging import get_logger
 from opkit._registry.plan import webhook_manifests
 from opkit._registry.plan.parts import AdmissionWebhook, Parts
 from opkit._registry.plan.webhook_namespaces import excluded_note, installed_in
 
-logger = logging.getLogger("opkit.webhooks")
+logger = get_logger("opkit.webhooks")
 
 
 def registration(plan: Parts, namespaces: Collection[str] = ()) -> Raw:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import dataclasses
 import functools
-import logging
 from collections.abc import Awaitable, Sequence
 
 from opkit._client.transport.retries import is_version_on_create
@@ -13,6 +12,7 @@ from opkit._core.api.children import annotation_of
 from opkit._core.api.marks import DIGEST_ANNOTATION
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.safe_text import escape_line
+from opkit._logging import get_logger
 from opkit._runtime.apply.recovery import Rejection, Step, next_step
 from opkit._runtime.apply.remedies import CREATE_ONCE, changed_by_admission
 from opkit._runtime.apply.repair import repair_collisions
@@ -21,7 +21,7 @@ from opkit._runtime.apply.state import ApplyState, name_key
 from opkit._runtime.apply.stored import read_stored
 from opkit.errors import ApiError, Conflict
 
-logger = logging.getLogger("opkit.objects")
+logger = get_logger("opkit.objects")
 
 _ATTEMPTS = 8
 _MAX_NAMED = 5

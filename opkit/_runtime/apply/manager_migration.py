@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import collections
-import logging
 from collections.abc import Iterable
 
 from opkit._core.api.body import Raw, metadata, reference
@@ -17,6 +16,7 @@ from opkit._core.api.children import DATA_KINDS
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource
 from opkit._kubemodel.field_sets import FieldPath
+from opkit._logging import get_logger
 from opkit._runtime.apply.creators import without_creators
 from opkit._runtime.apply.no_op_applies import kind_model
 from opkit._runtime.apply.request import ApplyRequest
@@ -34,7 +34,7 @@ from opkit._runtime.writer.field_managers import (
 from opkit._runtime.writer.outages import Outages
 from opkit.errors import ApiError, Forbidden, NotFound
 
-logger = logging.getLogger("opkit.objects")
+logger = get_logger("opkit.objects")
 
 # Seconds. A manager that returns after a takeover is still running, and must not be fought in a loop.
 _TAKEOVER_INTERVAL = 300.0

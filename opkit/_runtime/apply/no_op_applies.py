@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
-import logging
 from collections.abc import Callable, Collection, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -18,6 +17,7 @@ from opkit._core.api.body import Raw, is_deleting, metadata
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource
 from opkit._kubemodel import field_sets
+from opkit._logging import get_logger
 from opkit._runtime.apply.request import ApplyRequest
 from opkit._runtime.cache.applied_fields import PackedEntries, relevant_entries
 from opkit._runtime.cache.progress import WatchProgress, version_number
@@ -27,7 +27,7 @@ from opkit.errors import ApiError
 if TYPE_CHECKING:
     from opkit._runtime.apply.apply_comparison import KindModel
 
-logger = logging.getLogger("opkit.objects")
+logger = get_logger("opkit.objects")
 
 # Seconds until a schema is requested again, because a CRD's defaults can change.
 _SCHEMA_LIFETIME = 300.0

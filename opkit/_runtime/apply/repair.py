@@ -8,6 +8,7 @@ from opkit._client.transport.retries import is_transient
 from opkit._core.api.body import Raw, identity, metadata, reference
 from opkit._core.api.protocol import ClusterApi
 from opkit._kubemodel import field_sets
+from opkit._logging import get_logger
 from opkit._runtime.apply.collisions import Collisions
 from opkit._runtime.apply.culprit_search import CulpritSearch
 from opkit._runtime.apply.request import ApplyRequest
@@ -16,7 +17,7 @@ from opkit._runtime.apply.validation_causes import is_validation_error
 from opkit._runtime.writer.field_managers import with_sole_owner
 from opkit.errors import ApiError
 
-logger = logging.getLogger("opkit.objects")
+logger = get_logger("opkit.objects")
 
 # Attempts to write `managedFields` while a child's status keeps changing.
 _TRIES = 5

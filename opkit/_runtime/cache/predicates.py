@@ -16,11 +16,11 @@ import dataclasses
 from collections.abc import Callable, Collection
 from typing import TYPE_CHECKING
 
-from opkit._aliases.loggers import renamed_logger
 from opkit._core.api.body import Body, Raw, finalizers, is_deleting, reference
 from opkit._core.api.watch import cached_metadata
 from opkit._core.config.defaults import DefaultsInEffect
 from opkit._core.config.settings import ReconcileStrategy
+from opkit._logging import get_renamed_logger
 from opkit._redaction.records import redact_record
 from opkit._registry.plan.parts import Filters, Finalizer
 from opkit._registry.predicates.defaults import advances_deletion, default_filter
@@ -30,7 +30,7 @@ from opkit._runtime.cache.store import EVERYONE, Change, ChangeType
 if TYPE_CHECKING:
     from opkit._registry.predicates.kopf_state import KopfState
 
-logger = renamed_logger("opkit.filters")
+logger = get_renamed_logger("opkit.filters")
 logger.addFilter(redact_record)
 
 # Minimum seconds between two log lines about the same failing filter.

@@ -12,15 +12,15 @@ import dataclasses
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from opkit._aliases.loggers import renamed_logger
 from opkit._core.api.body import identity
 from opkit._core.api.protocol import Batch, Mark, WatchEvent, WatchScope
+from opkit._logging import get_renamed_logger
 from opkit._runtime.cache.reflector import Reflector
 from opkit._runtime.cache.shard_filter import ShardFilter
 from opkit._runtime.cache.store import Store
 from opkit.errors import ApiError
 
-logger = renamed_logger("opkit.watches")
+logger = get_renamed_logger("opkit.watches")
 
 _NOTHING: frozenset[int] = frozenset()
 

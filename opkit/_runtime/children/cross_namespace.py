@@ -13,7 +13,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
-import logging
 from collections.abc import Iterator, Sequence
 from typing import Any, Literal
 
@@ -25,6 +24,7 @@ from opkit._core.api.owner_references import reference_to, references_of
 from opkit._core.api.protocol import ClusterApi, optional_request
 from opkit._core.api.resource import Resource
 from opkit._core.config.operator_name import dns_label
+from opkit._logging import get_logger
 from opkit._registry.plan.parts import ANCHORS
 from opkit._runtime.children.decisions import PruneAction, PruneContext, decide_prune
 from opkit._runtime.children.executor import Executor
@@ -38,7 +38,7 @@ from opkit._runtime.writer.concurrency import map_concurrently
 from opkit._runtime.writer.writer import Writer
 from opkit.errors import AlreadyExists, ApiError, Conflict, Forbidden, NotFound, is_not_leading
 
-logger = logging.getLogger("opkit.objects")
+logger = get_logger("opkit.objects")
 
 _TEMPORARY = "-temporary"
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import dataclasses
-import logging
 from collections.abc import Callable, Iterator
 
 from opkit._core.api.body import Raw, identity, is_deleting, metadata
@@ -12,6 +11,7 @@ from opkit._core.api.protocol import ClusterApi, is_optional_request
 from opkit._core.api.resource import TrackedResource
 from opkit._core.reconcile.triggers import Trigger
 from opkit._core.safe_text import escape_line
+from opkit._logging import get_logger
 from opkit._runtime.cache.freshness import UNKNOWN
 from opkit._runtime.cache.store import Change, ChangeType, Store
 from opkit._runtime.children.keeping import is_on_record, may_be_at_risk, needed_changes, owners_of, presumed_owner
@@ -25,7 +25,7 @@ from opkit._workqueue.queue import InMemoryQueue
 from opkit._workqueue.requests import RESYNC_ONLY, Request
 from opkit.errors import ApiError, Conflict, Forbidden, NotFound
 
-logger = logging.getLogger("opkit.objects")
+logger = get_logger("opkit.objects")
 
 # The space keeps a key distinct from UIDs, so a child's own reconcile does not delay it.
 _KEY_PREFIX = "keeping "

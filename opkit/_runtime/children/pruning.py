@@ -8,7 +8,6 @@ server first, and the request names the child's resource version.
 from __future__ import annotations
 
 import dataclasses
-import logging
 import math
 from collections.abc import Callable, Collection
 
@@ -17,6 +16,7 @@ from opkit._core.api.children import DATA_KINDS, obsolete_label_value
 from opkit._core.api.marks import GROUP_LABEL
 from opkit._core.api.resource import Resource
 from opkit._core.api.watch import cached_metadata
+from opkit._logging import get_logger
 from opkit._runtime.children.cross_namespace import CrossNamespaceChildren
 from opkit._runtime.children.decisions import (
     PruneAction,
@@ -35,7 +35,7 @@ from opkit._runtime.children.state import Relabeled
 from opkit._runtime.writer.writer import ObjectGone
 from opkit.errors import ApiError, Conflict, NotFound, NotSynced, is_not_leading
 
-logger = logging.getLogger("opkit.objects")
+logger = get_logger("opkit.objects")
 
 # Attempts to delete a child that keeps changing.
 _TRIES = 4

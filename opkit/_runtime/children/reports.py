@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
-import logging
 import shlex
 from collections.abc import Callable, Iterator
 
@@ -24,6 +23,7 @@ from opkit._core.api.tool_marks import APPLY_SET_LABEL
 from opkit._core.bounded_dict import BoundedDict
 from opkit._core.config.defaults import NEWEST, DefaultsInEffect
 from opkit._core.safe_text import escape_line
+from opkit._logging import get_logger
 from opkit._runtime.children.decisions import PruneAction, WriteAction, decide_write
 from opkit._runtime.children.marks import RELEASED, Marks, OwnershipRules, Relation
 from opkit._runtime.children.ownership import Ownership
@@ -32,7 +32,7 @@ from opkit._runtime.resource.foreign_finalizers import edit_command
 from opkit._runtime.writer.parse_errors import causes_of
 from opkit.errors import AlreadyOwned, ApiError
 
-logger = logging.getLogger("opkit.objects")
+logger = get_logger("opkit.objects")
 
 _MAX_WARNED = 10_000
 

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Mapping
 
 from opkit._core.api.body import Raw
 from opkit._core.api.children import annotation_of, group_of, is_kept
 from opkit._core.config.defaults import DefaultsInEffect
+from opkit._logging import get_logger
 from opkit._runtime.children.decisions import ChildOptions
 
-logger = logging.getLogger("opkit.objects")
+logger = get_logger("opkit.objects")
 
 ChildKey = tuple[tuple[str, str], str | None, str]
 """The identity of a child in all API versions: its group and plural, its namespace and its name."""

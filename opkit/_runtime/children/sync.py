@@ -10,7 +10,6 @@ import asyncio
 import contextlib
 import dataclasses
 import functools
-import logging
 from collections.abc import Collection, Iterable, Sequence
 from typing import Any
 
@@ -20,6 +19,7 @@ from opkit._core.api.marks import GROUP_LABEL, KEEP_ANNOTATION, PARTS
 from opkit._core.api.owner_references import reference_to, references_of
 from opkit._core.api.protocol import Propagation
 from opkit._core.api.resource import Resource
+from opkit._logging import get_logger
 from opkit._redaction.frames import hides_variables
 from opkit._runtime.apply.no_op_applies import Comparison
 from opkit._runtime.children.collector_wait import FinalizerPostponed
@@ -44,7 +44,7 @@ from opkit._runtime.children.retention import HELM_POLICY_ANNOTATION, ChildKey, 
 from opkit._runtime.writer.writer import version_of
 from opkit.errors import AlreadyExists, ApiError, Conflict, NotFound, is_not_leading
 
-logger = logging.getLogger("opkit.objects")
+logger = get_logger("opkit.objects")
 
 # Attempts to mark a child that keeps changing.
 _TRIES = 4

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import dataclasses
 import datetime
-import logging
 from collections.abc import Callable
 
 from opkit._core.api.body import Raw, identity, is_deleting, metadata
@@ -17,6 +16,7 @@ from opkit._core.api.health import HEALTH_CONDITIONS, OBSERVED_GENERATION, READY
 from opkit._core.api.patches import merged
 from opkit._core.api.resource import TrackedResource
 from opkit._core.reconcile.report import Subject
+from opkit._logging import get_logger
 from opkit._runtime.conditions.error_condition import (
     content_hash,
     find_condition,
@@ -27,7 +27,7 @@ from opkit._runtime.resource.selection import ControllerSelector
 from opkit._runtime.scheduling.scheduler import Scheduler
 from opkit.errors import ApiError
 
-logger = logging.getLogger("opkit.objects")
+logger = get_logger("opkit.objects")
 
 _CHANGED_BY_EVERY_WRITE = ("resourceVersion", "generation", "managedFields")
 _LONGEST_MESSAGE = 32768

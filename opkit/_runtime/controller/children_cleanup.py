@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable
 
 from opkit._core.api.body import Raw, finalizers, identity, is_deleting, reference
 from opkit._core.reconcile.report import Outcome, Report
 from opkit._core.reconcile.triggers import Trigger
+from opkit._logging import get_logger
 from opkit._registry.plan.parts import Finalizer
 from opkit._runtime.cache.predicates import FilterEvaluator
 from opkit._runtime.children.cross_namespace import CrossNamespaceChildren
@@ -19,7 +19,7 @@ from opkit._runtime.writer.writer import ObjectGone
 from opkit._workqueue.requests import Request
 from opkit.errors import ApiError
 
-logger = logging.getLogger("opkit.finalizers")
+logger = get_logger("opkit.finalizers")
 
 # Seconds until the next run after a failed removal.
 _RETRY = 10.0

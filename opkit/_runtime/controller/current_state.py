@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 
 from opkit._core.api.body import Raw, identity, is_deleting, reference
 from opkit._core.api.resource import TrackedResource
 from opkit._leaderelection.leader_state import LeaderState
+from opkit._logging import get_logger
 from opkit._runtime.cache.store import Store
 from opkit._runtime.resource.finalizers import Finalizers
 from opkit._runtime.resource.kind import KindState
@@ -20,7 +20,7 @@ from opkit._runtime.resource.selection import Selection
 from opkit._runtime.writer.writer import ObjectGone, Writer
 from opkit.errors import ApiError, is_not_leading
 
-logger = logging.getLogger("opkit.objects")
+logger = get_logger("opkit.objects")
 
 LAST_PATCH = 2.0
 """The seconds for delivering an unsent patch after a run was cancelled, and at shutdown."""

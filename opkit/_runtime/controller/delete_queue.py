@@ -11,7 +11,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import dataclasses
-import logging
 import random
 from collections.abc import Callable
 
@@ -22,6 +21,7 @@ from opkit._core.counters import ControllerCounters
 from opkit._core.reconcile.report import Outcome
 from opkit._core.reconcile.triggers import DeleteReason, Trigger
 from opkit._leaderelection.leader_state import LeaderState
+from opkit._logging import get_logger
 from opkit._runtime.cache.store import Change
 from opkit._runtime.controller.calls import HandlerCalls
 from opkit._runtime.controller.reporter import Reporter
@@ -34,7 +34,7 @@ from opkit._workqueue.queue import Added, InMemoryQueue
 from opkit._workqueue.requests import Request
 from opkit.errors import ApiError
 
-logger = logging.getLogger("opkit.objects")
+logger = get_logger("opkit.objects")
 
 # Attempts to check whether an object that vanished from a watch with a selector still exists. If all fail, the handler
 # gets `DeleteReason.UNKNOWN`.

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Sequence
 from types import FrameType
 from typing import Any
@@ -12,11 +11,12 @@ from opkit._client import injected
 from opkit._core.api.body import Raw, reference
 from opkit._core.config.defaults import DefaultsInEffect
 from opkit._core.reconcile.report import object_reference
+from opkit._logging import get_logger
 from opkit._registry.plan.parts import Handler
 from opkit._runtime.handlers import stacks
 from opkit._workqueue.coordinator import LONG_RUN, CoordinatorStatistics
 
-logger = logging.getLogger("opkit.objects")
+logger = get_logger("opkit.objects")
 
 
 def warn_of_long_run(

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import collections
-import logging
 from collections.abc import Callable, Sequence
 
 from opkit._core.api.body import Raw, identity, reference
@@ -12,11 +11,12 @@ from opkit._core.bounded_dict import BoundedDict
 from opkit._core.counters import ControllerCounters
 from opkit._core.reconcile.report import Subject
 from opkit._core.safe_text import escape_line
+from opkit._logging import get_logger
 from opkit._runtime.observers.child_loops import NAME, REPEAT, Cause, ChildLoops, Loop
 from opkit._runtime.observers.child_writes import ChildWrite, show
 from opkit._runtime.observers.observer import Observer
 
-logger = logging.getLogger("opkit.objects")
+logger = get_logger("opkit.objects")
 
 # One mistake can put every object in a loop. These limit the log within `REPEAT`, and `opkit status`.
 _MAX_LOGGED = 10

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable
 
 from opkit import _tracing
@@ -11,6 +10,7 @@ from opkit._core.api.resource import TrackedResource
 from opkit._core.counters import ControllerCounters
 from opkit._core.reconcile.report import Outcome, Report, Subject
 from opkit._core.reconcile.triggers import Trigger
+from opkit._logging import get_logger
 from opkit._runtime.cache.predicates import PredicateResult
 from opkit._runtime.cache.store import EVENT_TYPES, Change, ChangeType
 from opkit._runtime.controller.loop_warnings import LoopWarnings
@@ -20,7 +20,7 @@ from opkit._runtime.observers.loop_detector import LoopDetector
 from opkit._runtime.observers.observer import FilteredEvent, Observer
 from opkit._workqueue.requests import Request
 
-logger = logging.getLogger("opkit.objects")
+logger = get_logger("opkit.objects")
 
 # A change within this many seconds after a reconcile is assumed to be caused by that reconcile.
 _SELF_TRIGGER_WINDOW = 1.0

@@ -18,6 +18,7 @@ from opkit._core.api.health import HEALTH_CONDITIONS
 from opkit._core.api.resource import TrackedResource
 from opkit._core.config.defaults import DefaultsInEffect
 from opkit._core.reconcile.report import Outcome, Report, Subject
+from opkit._logging import get_logger
 from opkit._runtime.conditions.error_tracker import ErrorTracker
 from opkit._runtime.conditions.health_edit import remove_health_changes
 from opkit._runtime.conditions.managed_conditions import ManagedConditions, managed_conditions
@@ -46,7 +47,7 @@ from opkit.errors import (
     shortened,
 )
 
-logger = logging.getLogger("opkit.objects")
+logger = get_logger("opkit.objects")
 
 
 class Results:

@@ -20,6 +20,7 @@ from opkit._core.api.resource import TrackedResource
 from opkit._core.config.settings import OnLeave, Settings
 from opkit._core.reconcile.report import Outcome
 from opkit._core.reconcile.triggers import Trigger
+from opkit._logging import get_logger
 from opkit._registry.plan.parts import Finalizer
 from opkit._runtime.cache.store import Change, ChangeType
 from opkit._runtime.controller.finalizer_calls import FinalizerCalls
@@ -34,7 +35,7 @@ from opkit._workqueue.queue import InMemoryQueue
 from opkit._workqueue.requests import RESYNC_ONLY, Request
 from opkit.errors import ApiError
 
-logger = logging.getLogger("opkit.finalizers")
+logger = get_logger("opkit.finalizers")
 
 _FINALIZER = frozenset({Trigger.FINALIZER})
 

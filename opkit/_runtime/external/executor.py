@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import dataclasses
 import functools
-import logging
 import math
 import uuid
 from typing import Any, NamedTuple
@@ -28,6 +27,7 @@ from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.watch import LAST_APPLIED
 from opkit._core.safe_text import safe_repr
 from opkit._crd.objects import as_json
+from opkit._logging import get_logger
 from opkit._runtime.cache.freshness import UNKNOWN
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.external import phases, waits
@@ -42,7 +42,7 @@ from opkit._runtime.writer.own_writes import as_known
 from opkit._runtime.writer.writer import version_of
 from opkit.errors import ApiError, Conflict, OpkitError, describe
 
-logger = logging.getLogger("opkit.objects")
+logger = get_logger("opkit.objects")
 
 # Attempts of one write while other clients change the object.
 _TRIES = 10

@@ -15,12 +15,13 @@ from opkit._core.api.external_records import (
     stored_record,
     token_of,
 )
+from opkit._logging import get_logger
 from opkit._runtime.external.caller import Caller
 from opkit._runtime.external.decisions import DeletionEvidence
 from opkit._runtime.external.messages import Messages, shown
 from opkit._runtime.external.phases import Absence
 
-logger = logging.getLogger("opkit.objects")
+logger = get_logger("opkit.objects")
 
 _IMPORTED = "ExternalResourceImported"
 _KEPT = "ExternalResourceKept"

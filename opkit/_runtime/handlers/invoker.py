@@ -14,7 +14,6 @@ import asyncio
 import contextvars
 import inspect
 import itertools
-import logging
 import os
 import re
 import sys
@@ -25,6 +24,7 @@ from collections.abc import Awaitable, Callable, Collection, Coroutine, Hashable
 from typing import Any, TypeVar, cast
 
 from opkit._core.api.body import reference
+from opkit._logging import get_logger
 from opkit._redaction.text import redact
 from opkit._registry.declarations.binding import PreservedArguments, preserved_arguments
 from opkit._registry.declarations.signature import wraps_async
@@ -65,7 +65,7 @@ def _status(error: BaseException | None) -> int:
 
 T = TypeVar("T")
 
-logger = logging.getLogger("opkit.objects")
+logger = get_logger("opkit.objects")
 
 # Seconds for a handler to end after its timeout, or for its threads to end after the handler, before that is logged.
 _OVERDUE = 0.25

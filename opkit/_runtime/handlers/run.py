@@ -27,6 +27,7 @@ from opkit._core.reconcile.report import Subject
 from opkit._core.reconcile.triggers import DeleteReason, Trigger
 from opkit._crd.objects import Object, is_foreign, read_object, read_part
 from opkit._crd.write_back.readings import Readings
+from opkit._logging import get_logger
 from opkit._redaction.inputs import repeated_inputs, with_inputs
 from opkit._registry.declarations.arguments import NEED_CONTENT, ArgumentGroup, names
 from opkit._registry.declarations.signature import TypedArgument
@@ -81,7 +82,7 @@ class Calls:
         return [call for call in self._made if inspect.getcoroutinestate(call[1]) == inspect.CORO_CREATED]
 
 
-logger = logging.getLogger("opkit.objects")
+logger = get_logger("opkit.objects")
 
 Makers = Mapping[str, Callable[[Any], Any]]
 

@@ -8,7 +8,6 @@ has no known secondary object: a reconcile goes on without it, but can't delete 
 from __future__ import annotations
 
 import functools
-import logging
 from collections.abc import Collection, Iterable, Sequence
 from typing import Any, NamedTuple, Protocol, cast
 
@@ -22,6 +21,7 @@ from opkit._core.api.watch import EVERYTHING, MetadataBody, Watch, WatchOptions,
 from opkit._core.config.settings import Role
 from opkit._crd.objects import read_object, selector_of
 from opkit._crd.write_back.readings import Readings
+from opkit._logging import get_logger
 from opkit._redaction.frames import hide_variables
 from opkit._redaction.values import leaves
 from opkit._registry.plan import options
@@ -43,7 +43,7 @@ _ALL: Any = object()
 
 _MAY_BE_STALE = "may be stale in the cache; they are listed from the API server before the next reconcile"
 
-logger = logging.getLogger("opkit.secondary")
+logger = get_logger("opkit.secondary")
 
 
 class Query(NamedTuple):

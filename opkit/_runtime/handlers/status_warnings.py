@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import logging
 from collections.abc import Iterator
 from typing import Any
 
@@ -12,12 +11,13 @@ from opkit._core.api.patch_fields import value_at
 from opkit._core.api.patches import merged, would_change
 from opkit._core.safe_text import escape_line
 from opkit._crd.objects import as_json
+from opkit._logging import get_logger
 from opkit._registry.plan.parts import Handler
 from opkit._runtime.handlers.run import Run, status_snapshot
 from opkit._runtime.handlers.status_classes import status_classes
 from opkit._runtime.writer.own_writes import as_known
 
-logger = logging.getLogger("opkit.objects")
+logger = get_logger("opkit.objects")
 
 # The keys of a free-form status are unbounded.
 _MAX_WARNINGS = 1000

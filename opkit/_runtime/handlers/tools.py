@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 import datetime
 import functools
-import logging
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 
@@ -18,6 +17,7 @@ from opkit._core.reconcile.results import seconds
 from opkit._core.reconcile.triggers import DeleteReason, Trigger
 from opkit._crd.library_objects import KubernetesModel
 from opkit._crd.objects import Object, body_of
+from opkit._logging import get_logger
 from opkit._registry.plan.parts import ControllerPlan, Handler
 from opkit._runtime.children.cross_namespace import CrossNamespaceChildren
 from opkit._runtime.children.parent import Parent
@@ -40,7 +40,7 @@ from opkit._runtime.resource.selection import ControllerSelector, Selection
 from opkit._runtime.scheduling.scheduler import Scheduler
 from opkit._runtime.writer.own_writes import OwnWrite, as_known
 
-logger = logging.getLogger("opkit.finalizers")
+logger = get_logger("opkit.finalizers")
 
 _REMOVES_FINALIZER = (
     "%s removes the finalizer %s, so a deletion skips its cleanup until a later run adds it again. Keep it in "

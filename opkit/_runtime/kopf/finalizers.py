@@ -20,13 +20,14 @@ from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource
 from opkit._core.timing.backoff import backoff
 from opkit._core.timing.clock import Clock
+from opkit._logging import get_logger
 from opkit._runtime.kopf.tasks import adopting
 from opkit._runtime.resource.finalizers import Finalizers
 from opkit._runtime.resource.selection import Selection
 from opkit._runtime.writer.writer import ObjectGone
 from opkit.errors import ApiError
 
-logger = logging.getLogger("opkit.finalizers")
+logger = get_logger("opkit.finalizers")
 
 # Seconds between checks while opkit's API discovery is behind kopf's.
 _DISCOVERY_POLL = 0.1

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 from collections.abc import AsyncGenerator
 from typing import Any
 
 import kopf
 
 from opkit._client.transport import kopf_adapter
+from opkit._logging import get_logger
 
-logger = logging.getLogger("opkit.operator")
+logger = get_logger("opkit.operator")
 
 # Seconds until kopf lists again, after its own retries have failed.
 _RETRY_DELAY = 30.0

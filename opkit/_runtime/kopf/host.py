@@ -10,7 +10,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import dataclasses
-import logging
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Sequence
 from typing import Any, NamedTuple, TypeVar
 
@@ -27,6 +26,7 @@ from opkit._core.reconcile.report import Outcome
 from opkit._core.timing.backoff import Backoff
 from opkit._core.timing.clock import Clock
 from opkit._leaderelection.leader_state import LeaderState
+from opkit._logging import get_logger
 from opkit._registry.declarations.declarations import KopfDeclaration
 from opkit._registry.loader import kopf_handlers
 from opkit._registry.plan.parts import KopfHandler
@@ -40,7 +40,7 @@ from opkit._runtime.kopf.reactor import Reactor
 from opkit._runtime.kopf.tasks import install_task_factory
 from opkit.errors import RestartRequired, StartupError, describe
 
-logger = logging.getLogger("opkit.operator")
+logger = get_logger("opkit.operator")
 
 T = TypeVar("T")
 

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import functools
-import logging
 from collections.abc import Callable, Collection, Iterable, Iterator
 
 from opkit._core.api.body import Raw, identity, reference
@@ -18,12 +17,13 @@ from opkit._core.sharding import ShardMap
 from opkit._core.timing.clock import Clock
 from opkit._leaderelection.elector import ElectionStatus
 from opkit._leaderelection.shard_ownership import ShardOwnership
+from opkit._logging import get_logger
 from opkit._runtime.manager import takeover
 from opkit._runtime.manager.cached_shards import CachedShards
 from opkit._runtime.manager.served_resource import ServedResource
 from opkit._runtime.manager.watches import Watches
 
-logger = logging.getLogger("opkit.lease")
+logger = get_logger("opkit.lease")
 
 # Seconds between warnings about a reconcile that blocks another replica.
 _REMINDER = 60.0

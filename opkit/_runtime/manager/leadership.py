@@ -19,6 +19,7 @@ from opkit._core.config.settings import LeaderElectionMode, OnStuck
 from opkit._leaderelection.leader_state import LeaderPhase, LeaderState
 from opkit._leaderelection.leadership import Leadership
 from opkit._leaderelection.state import ElectionState
+from opkit._logging import get_logger
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.manager import takeover
 from opkit._runtime.manager.served_resource import ServedResource
@@ -30,7 +31,7 @@ if TYPE_CHECKING:
     from opkit._leaderelection.elector import ElectionStatus
     from opkit._runtime.manager.handover import ShardHandover
 
-logger = logging.getLogger("opkit.lease")
+logger = get_logger("opkit.lease")
 
 # The format of `PodIdentity.identity`.
 _OURS = re.compile(r".+_[0-9a-f]{10}")

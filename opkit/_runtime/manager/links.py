@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import dataclasses
 import functools
-import logging
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -12,6 +11,7 @@ from opkit._core.api.body import Raw, metadata
 from opkit._core.api.resource import ResourceSelector, TrackedResource
 from opkit._core.api.watch import WatchOptions
 from opkit._core.config.settings import ConflictStrategy, ReconcileStrategy
+from opkit._logging import get_logger
 from opkit._registry.plan.parts import ANCHORS, NAMESPACES, Filters, Handler, Reference, Secondary
 from opkit._runtime.apply.no_op_applies import OwnedCache
 from opkit._runtime.cache.informer import Informer
@@ -36,7 +36,7 @@ from opkit._runtime.sources.secondary import former_owners, owners
 from opkit._runtime.sources.targets import Target, namespace_targets, targets_in
 from opkit._runtime.sources.wait_reports import WaitReports
 
-logger = logging.getLogger("opkit.objects")
+logger = get_logger("opkit.objects")
 
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)

@@ -17,7 +17,6 @@ import contextlib
 import copy
 import functools
 import itertools
-import logging
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Coroutine, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -32,6 +31,7 @@ from opkit._core.counters import Counters
 from opkit._core.reconcile.results import seconds
 from opkit._core.timing.clock import Clock
 from opkit._leaderelection.leader_state import LeaderState
+from opkit._logging import get_logger
 from opkit._registry.plan.parts import Handler
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.shared_queue import find_problems
@@ -60,7 +60,7 @@ if TYPE_CHECKING:
     from opkit._runtime.webhooks.host import WebhookHost
     from opkit._sharedqueue.queue_client import QueueClient
 
-_activity_logger = logging.getLogger("opkit.activities")
+_activity_logger = get_logger("opkit.activities")
 
 _PAUSE = 1.0
 
@@ -160,7 +160,7 @@ class Probes:
             call.cancel()
 
 
-logger = logging.getLogger("opkit.operator")
+logger = get_logger("opkit.operator")
 
 T = TypeVar("T")
 
@@ -325,7 +325,7 @@ class Manager:
             from opkit._runtime.kopf.host import shared_memo
 
             self._memo = shared_memo(Memo)
-        self._arguments = {"settings": settings, "memo": self._memo, "logger": logging.getLogger("opkit.activities")}
+        self._arguments = {"settings": settings, "memo": self._memo, "logger": get_logger("opkit.activities")}
         self._stop = ShutdownSignal(clock, lambda: settings.shutdown.grace)
         self._leader_state = LeaderState(moment or clock.now, counters.lease)
         self.leading = LeadershipManager(self._leader_state, give_up)

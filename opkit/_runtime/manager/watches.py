@@ -11,7 +11,6 @@ import asyncio
 import contextlib
 import dataclasses
 import functools
-import logging
 from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import TYPE_CHECKING
 
@@ -19,6 +18,7 @@ from opkit._core.api.protocol import Topology, WatchScope
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.api.watch import WatchOptions
 from opkit._core.timing.backoff import Backoff
+from opkit._logging import get_logger
 from opkit._registry.plan.parts import Poll
 from opkit._registry.plan.plan import Plan
 from opkit._runtime.cache.reflector import Reflector, SyncState, blocking_states
@@ -37,8 +37,8 @@ from opkit.errors import ApiError
 if TYPE_CHECKING:
     from opkit._runtime.manager.cached_shards import CachedShards
 
-logger = logging.getLogger("opkit.watches")
-_operator_logger = logging.getLogger("opkit.operator")  # for messages about the whole operator
+logger = get_logger("opkit.watches")
+_operator_logger = get_logger("opkit.operator")  # for messages about the whole operator
 
 
 @dataclasses.dataclass(slots=True)

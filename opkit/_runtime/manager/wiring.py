@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import asyncio
 import functools
-import logging
 from collections.abc import Sequence
 
 from opkit._core.api.resource import Resource, TrackedResource
@@ -19,6 +18,7 @@ from opkit._core.api.watch import EVERYTHING, WatchOptions
 from opkit._core.config.settings import OnLeave, WatchStrategy
 from opkit._core.counters import ControllerCounters
 from opkit._core.reconcile.external_fields import ExternalFields
+from opkit._logging import get_logger
 from opkit._registry.declarations.declarations import FromSettings
 from opkit._registry.plan.external_fields import UNKNOWN_FIELD, known_fields, unclear_handlers
 from opkit._registry.plan.parts import ControllerPlan, ResourcePlan
@@ -72,7 +72,7 @@ from opkit._runtime.writer.field_managers import field_manager, finalizer_manage
 from opkit._workqueue.coordinator import ControllerQueue, Coordinator
 from opkit.errors import StartupError
 
-logger = logging.getLogger("opkit.operator")
+logger = get_logger("opkit.operator")
 
 
 def secondary_informer(served: ServedResource, options: WatchOptions) -> Informer:

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 import functools
-import logging
 from collections.abc import Callable
 from typing import Any
 
@@ -18,8 +17,9 @@ from opkit._core.api.body import Raw
 from opkit._core.api.resource import Resource
 from opkit._core.reconcile.report import Call, Report
 from opkit._core.reconcile.triggers import Trigger
+from opkit._logging import get_logger
 
-logger = logging.getLogger("opkit.operator")
+logger = get_logger("opkit.operator")
 
 
 @dataclasses.dataclass(unsafe_hash=True, slots=True)

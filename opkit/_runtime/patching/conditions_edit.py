@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-import logging
 from typing import NamedTuple, Protocol
 
 from opkit._core.api.body import Raw, reference
 from opkit._core.api.conditions import Conditions, applied, stored
 from opkit._core.api.health import ABNORMAL_IF_TRUE, OBSERVED_GENERATION, READY, observed_generation
 from opkit._core.api.patch_fields import patch_of, without
+from opkit._logging import get_logger
 from opkit._runtime.patching.facts import Facts, StalePatch
 from opkit.errors import ApiError
 
-logger = logging.getLogger("opkit.objects")
+logger = get_logger("opkit.objects")
 
 CONDITIONS = ("status", "conditions")
 

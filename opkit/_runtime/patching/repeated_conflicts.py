@@ -7,7 +7,6 @@ more often than a call lasts, or if the handler itself writes the list with a cl
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Collection, Mapping
 from typing import Any, NamedTuple
 
@@ -16,10 +15,11 @@ from opkit._core.api.patch_fields import Path, dotted, value_at
 from opkit._core.bounded_dict import BoundedDict
 from opkit._core.config.defaults import DefaultsInEffect
 from opkit._core.reconcile.report import Subject
+from opkit._logging import get_logger
 from opkit._runtime.patching.list_edits import Items, ListEdits, as_items, values_of
 from opkit._runtime.patching.own_client import OVERWRITTEN, OwnChange
 
-logger = logging.getLogger("opkit.objects")
+logger = get_logger("opkit.objects")
 
 # Numbers of consecutive calls with a conflict.
 _EXPLAIN_AT = 3

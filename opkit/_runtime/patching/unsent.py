@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
-import logging
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -19,6 +18,7 @@ from opkit._core.api.patch_fields import Path, dotted, fields_of, patch_of, with
 from opkit._core.api.patches import merged, same, would_change
 from opkit._core.api.resource import Resource
 from opkit._core.reconcile.report import Subject
+from opkit._logging import get_logger
 from opkit._runtime.cache.store import WrittenBy
 from opkit._runtime.patching.decisions import Progress, plan
 from opkit._runtime.patching.executor import PatchExecutor
@@ -26,7 +26,7 @@ from opkit._runtime.patching.facts import UNSENDABLE, Facts, StalePatch, replace
 from opkit._runtime.writer.writer import Writer, version_of
 from opkit.errors import ApiError
 
-logger = logging.getLogger("opkit.objects")
+logger = get_logger("opkit.objects")
 
 # Retries of a delivery after another client has written between the read and the request.
 _RETRIES = 3

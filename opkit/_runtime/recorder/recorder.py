@@ -17,7 +17,6 @@ import datetime
 import hashlib
 import heapq
 import itertools
-import logging
 import math
 import os
 import platform
@@ -33,6 +32,7 @@ from opkit._core.bounded_dict import BoundedDict
 from opkit._core.config.operator_name import reporting_component
 from opkit._core.timing.backoff import TokenBucket
 from opkit._core.timing.clock import Clock
+from opkit._logging import get_logger
 from opkit._redaction.text import redact
 from opkit._runtime.writer.writer import Writer
 from opkit.errors import AlreadyExists, ApiError, Forbidden, NotFound, is_not_leading
@@ -371,7 +371,7 @@ class SeriesQueue:
         return dropped
 
 
-logger = logging.getLogger("opkit.events")
+logger = get_logger("opkit.events")
 
 _EVENTS = Resource(group="", version="v1", plural="events", kind="Event", namespaced=True)
 

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Collection, Iterable
 
 from opkit._core.api.body import Raw, is_deleting, metadata, reference
 from opkit._core.api.resource import Resource
+from opkit._logging import get_logger
 from opkit._runtime.writer.field_managers import managers_of_finalizer
 
-logger = logging.getLogger("opkit.finalizers")
+logger = get_logger("opkit.finalizers")
 
 
 def attached_by(managers: Collection[str], names: Iterable[str], raw: Raw, resource: Resource) -> list[str]:

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import dataclasses
-import logging
 import math
 from collections.abc import Callable, Collection, Mapping
 
@@ -18,6 +17,7 @@ from opkit._core.api.resource import Resource, TrackedResource
 from opkit._core.api.watch import WatchOptions
 from opkit._core.timing.clock import Clock
 from opkit._leaderelection.leader_state import LeaderState
+from opkit._logging import get_logger
 from opkit._runtime.cache.store import Store, first_body
 from opkit._runtime.resource.finalizers import Finalizers
 from opkit._runtime.resource.selection import Selection
@@ -26,7 +26,7 @@ from opkit._runtime.writer.kopf_cleanups import KOPF_FINALIZER, KOPF_MANAGER, is
 from opkit._runtime.writer.writer import Writer
 from opkit.errors import ApiError
 
-logger = logging.getLogger("opkit.finalizers")
+logger = get_logger("opkit.finalizers")
 
 # Seconds that a kopf operator elsewhere has to remove its finalizer, before the deletion is reported.
 _WAIT = 5.0

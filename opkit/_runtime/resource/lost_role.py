@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import logging
 import re
 import shlex
 
 from opkit._core.api.resource import Resource
+from opkit._logging import get_logger
 
-logger = logging.getLogger("opkit.finalizers")
+logger = get_logger("opkit.finalizers")
 
 # The authorizer's message. Admission control also returns 403, but no permission would help there.
 _DENIED = re.compile(r'User "(?P<user>[^"]+)" cannot \S+ resource .*? in the namespace "(?P<namespace>[^"]+)"')

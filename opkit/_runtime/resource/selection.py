@@ -7,7 +7,6 @@ See rules 3.5 and 8.11 in the specification.
 from __future__ import annotations
 
 import dataclasses
-import logging
 from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING
 
@@ -15,6 +14,7 @@ from opkit._core.api.body import Raw, finalizers, identity, is_deleting, referen
 from opkit._core.api.resource import TrackedResource
 from opkit._core.api.selector import FieldSelector
 from opkit._core.api.watch import has_only_metadata
+from opkit._logging import get_logger
 from opkit._registry.plan.parts import Finalizer
 from opkit._runtime.cache.predicates import FilterEvaluator
 from opkit._runtime.cache.store import Store
@@ -28,7 +28,7 @@ from opkit.errors import ApiError
 if TYPE_CHECKING:
     from opkit._leaderelection.shard_ownership import ShardOwnership
 
-logger = logging.getLogger("opkit.finalizers")
+logger = get_logger("opkit.finalizers")
 
 
 def selects_content(fields: FieldSelector) -> bool:

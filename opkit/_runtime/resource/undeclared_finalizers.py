@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import collections
 import itertools
-import logging
 from collections.abc import Iterator
 
 from opkit._core.api.body import Raw, finalizers, identity, is_deleting, reference
 from opkit._core.api.children import CHILDREN_FINALIZER
 from opkit._core.api.marks import OWNER_LABEL
 from opkit._core.api.resource import Resource
+from opkit._logging import get_logger
 from opkit._runtime.resource.foreign_finalizers import edit_command
 
-logger = logging.getLogger("opkit.finalizers")
+logger = get_logger("opkit.finalizers")
 
 # Another controller may put an object's name into its finalizers, so the number of names has no bound.
 _MAX_LOGGED = 1_000

@@ -7,7 +7,6 @@ A run's own writes trigger nothing, so a handler that takes one step in each run
 from __future__ import annotations
 
 import dataclasses
-import logging
 from collections.abc import Callable
 from typing import NamedTuple
 
@@ -15,10 +14,11 @@ from opkit._core.api.body import Raw, is_deleting, metadata
 from opkit._core.api.resource import Resource
 from opkit._core.reconcile.report import Outcome, Report
 from opkit._core.reconcile.triggers import Trigger
+from opkit._logging import get_logger
 from opkit._runtime.cache.store import Change, ChangeType
 from opkit._workqueue.requests import Request
 
-logger = logging.getLogger("opkit.objects")
+logger = get_logger("opkit.objects")
 
 # Only a limit tells a sequence of steps from a handler that creates another child in every run.
 _MAX_RUNS = 10

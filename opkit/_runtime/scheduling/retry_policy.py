@@ -8,7 +8,6 @@ the specification.
 from __future__ import annotations
 
 import dataclasses
-import logging
 import random
 import types
 
@@ -18,10 +17,11 @@ from opkit._core.reconcile.report import Outcome, Report
 from opkit._core.reconcile.results import seconds
 from opkit._core.reconcile.retry import Retry
 from opkit._core.reconcile.triggers import Trigger
+from opkit._logging import get_logger
 from opkit._workqueue.requests import RESYNC_ONLY, Request
 from opkit.errors import AlreadyOwned, ApiError, NotSynced, OutcomeUnknown, errors_in, is_permanent, is_temporary
 
-logger = logging.getLogger("opkit.objects")
+logger = get_logger("opkit.objects")
 
 # A 409 usually means that the handler read a stale body. This many are retried quickly, without counting as attempts.
 _FREE_CONFLICTS = 2

@@ -13,10 +13,11 @@ import math
 from collections.abc import Callable, Hashable
 
 from opkit._core.api.body import Body, Raw, identity, reference
+from opkit._logging import get_logger
 from opkit._runtime.scheduling.pacing import Pacer
 from opkit.errors import describe
 
-logger = logging.getLogger("opkit.objects")
+logger = get_logger("opkit.objects")
 
 # The minimum seconds between two log lines about a controller's throttling, or about its failing key function.
 _LOG_INTERVAL = 60.0

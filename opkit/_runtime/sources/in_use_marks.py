@@ -7,19 +7,19 @@ object with unreadable references may have used the protected one.
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable, Collection, Iterable
 
 from opkit._core.api.body import Raw, finalizers, metadata, reference
 from opkit._core.api.marks import USED_FROM_ANNOTATION
 from opkit._core.api.resource import Resource
+from opkit._logging import get_logger
 from opkit._runtime.sources.usage_graph import in_use_finalizers
 from opkit._runtime.writer import finalizer_list
 from opkit._runtime.writer.annotation_patch import annotating
 from opkit._runtime.writer.writer import Writer
 from opkit.errors import ApiError, is_not_leading
 
-logger = logging.getLogger("opkit.finalizers")
+logger = get_logger("opkit.finalizers")
 
 # To bound the annotation, an object that more namespaces use counts as used from any.
 _MAX_NAMESPACES = 100

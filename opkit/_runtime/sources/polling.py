@@ -27,6 +27,7 @@ from opkit._core.api.resource import TrackedResource
 from opkit._core.reconcile.report import Outcome
 from opkit._core.reconcile.triggers import Trigger
 from opkit._core.timing.backoff import TokenBucket, exponential
+from opkit._logging import get_logger
 from opkit._registry.plan.parts import Poll
 from opkit._runtime.handlers.blocking_cluster import BlockingCluster
 from opkit._runtime.handlers.cluster import Cluster
@@ -121,7 +122,7 @@ def is_same(one: Any, other: Any) -> bool:
         return False
 
 
-logger = logging.getLogger("opkit.polling")
+logger = get_logger("opkit.polling")
 
 # The maximum backoff of a failing poll in seconds, unless its interval is longer.
 _LONGEST_PAUSE = 600.0

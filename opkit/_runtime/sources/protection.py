@@ -13,7 +13,6 @@ import contextlib
 import dataclasses
 import functools
 import itertools
-import logging
 import math
 import random
 import weakref
@@ -26,6 +25,7 @@ from opkit._core.api.resource import TrackedResource
 from opkit._core.config.operator_name import dns_label
 from opkit._core.config.settings import Settings
 from opkit._core.reconcile.triggers import Trigger
+from opkit._logging import get_logger
 from opkit._runtime.cache.informer import Informer
 from opkit._runtime.cache.progress import Scope, version_number
 from opkit._runtime.resource.lost_role import LostRoles
@@ -43,7 +43,7 @@ from opkit._workqueue.queue import InMemoryQueue
 from opkit._workqueue.requests import RESYNC_ONLY, Request
 from opkit.errors import ApiError, Forbidden, NotFound
 
-logger = logging.getLogger("opkit.finalizers")
+logger = get_logger("opkit.finalizers")
 
 # The end of a finalizer's name for a cluster-wide watch. No namespace has a dot in its name.
 _ALL_NAMESPACES = "all.namespaces"

@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator
 
@@ -19,6 +18,7 @@ from opkit._core.api.protocol import ClusterApi, Mark, WatchScope
 from opkit._core.api.resource import Resource
 from opkit._core.api.watch import WatchOptions, cached_metadata
 from opkit._core.config.settings import WatchSettings
+from opkit._logging import get_logger
 from opkit._registry.plan.parts import Handler
 from opkit._runtime.cache.informer import Informer
 from opkit._runtime.cache.progress import Scope, version_number
@@ -34,7 +34,7 @@ from opkit._runtime.writer.concurrency import map_concurrently
 from opkit._runtime.writer.writer import Writer
 from opkit.errors import ApiError, Forbidden, NotSynced, is_not_leading
 
-logger = logging.getLogger("opkit.secondary")
+logger = get_logger("opkit.secondary")
 
 # The number of possibly stale objects that are remembered by name. A handler without `secondary` never refreshes them.
 _MAX_STALE = 100

@@ -6,17 +6,17 @@ A reverse index makes the cost of a secondary object's event independent of the 
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable, Iterable, Iterator
 
 from opkit._core.api.body import Raw, identity, reference
+from opkit._logging import get_logger
 from opkit._runtime.cache.store import Store
 from opkit._runtime.sources.label_index import LabelIndex, add_member, remove_member
 from opkit._runtime.sources.secondary import Key, Name
 from opkit._runtime.sources.targets import SelectorTarget, Target
 from opkit.errors import InvalidObject, NotSynced, PermanentError, describe
 
-logger = logging.getLogger("opkit.secondary")
+logger = get_logger("opkit.secondary")
 
 
 class ReferenceIndex:

@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 import abc
-import logging
 from collections.abc import Collection, Iterable, Set
 
 from opkit._core.api.body import Raw, identity, metadata, reference
 from opkit._core.api.resource import TrackedResource
+from opkit._logging import get_logger
 from opkit._runtime.cache.store import Change, ChangeType, Store
 from opkit._runtime.sources.secondary import Key, Lookup, Name, Relate
 
-logger = logging.getLogger("opkit.secondary")
+logger = get_logger("opkit.secondary")
 
 Concerned = Iterable[tuple[Change, Collection[Key]]]
 """The primary objects from before and after a change, grouped by the event that their filters get."""

@@ -3,18 +3,18 @@
 from __future__ import annotations
 
 import dataclasses
-import logging
 import math
 from collections.abc import Callable, Sequence
 
 from opkit._core.api.body import finalizers, is_deleting, metadata
 from opkit._core.bounded_dict import BoundedDict
 from opkit._core.config.defaults import DefaultsInEffect
+from opkit._logging import get_logger
 from opkit._runtime.recorder.recorder import EventRecorder, event
 from opkit._runtime.resource.foreign_finalizers import edit_command
 from opkit._runtime.sources.usage_graph import Node, in_use_finalizers
 
-logger = logging.getLogger("opkit.finalizers")
+logger = get_logger("opkit.finalizers")
 
 # Seconds after which waiting finalizers get a warning, because a cycle may pass through code or another operator.
 _LONG_WAIT = 1800.0

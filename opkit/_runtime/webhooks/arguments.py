@@ -14,6 +14,7 @@ from opkit._core.config.defaults import DefaultsInEffect
 from opkit._core.config.settings import Settings
 from opkit._core.reconcile.report import object_reference
 from opkit._crd.objects import as_json
+from opkit._logging import get_logger
 from opkit._registry.declarations.signature import HandlerRole
 from opkit._registry.plan.parts import AdmissionWebhook, Handler
 from opkit._runtime.handlers.blocking_cluster import BlockingCluster
@@ -25,7 +26,7 @@ from opkit._runtime.writer.writer import Writer
 
 T = TypeVar("T")
 
-logger = logging.getLogger("opkit.objects")
+logger = get_logger("opkit.objects")
 
 # The limits that the Kubernetes documentation recommends, in characters.
 _WARNING_LIMIT = 120

@@ -12,7 +12,6 @@ import collections
 import contextlib
 import dataclasses
 import functools
-import logging
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Any
 
@@ -23,6 +22,7 @@ from opkit._core.config.defaults import DefaultsInEffect
 from opkit._core.config.settings import Settings
 from opkit._core.reconcile.report import Outcome, run_id
 from opkit._core.safe_text import escape_controls, escape_line
+from opkit._logging import get_logger
 from opkit._registry.plan.parts import AdmissionWebhook, ConversionWebhook
 from opkit._registry.plan.plan import Plan
 from opkit._registry.predicates.kopf_state import KopfState
@@ -34,7 +34,7 @@ from opkit._runtime.webhooks.redaction import redacted_traceback
 from opkit._runtime.writer.writer import Writer
 from opkit.errors import Denied, errors_in
 
-logger = logging.getLogger("opkit.webhooks")
+logger = get_logger("opkit.webhooks")
 
 # The part of the API server's timeout that a handler gets, so that the response still arrives in time.
 _SHARE = 0.9

@@ -7,17 +7,17 @@ the finalizers of other controllers are unaffected.
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable, Collection
 
 from opkit._core.api.body import Raw, finalizers, is_deleting, metadata, reference
 from opkit._core.api.resource import Resource
+from opkit._logging import get_logger
 from opkit._runtime.writer.field_managers import with_finalizers_moved
 from opkit._runtime.writer.kopf_cleanups import recording
 from opkit._runtime.writer.writer import ObjectGone, Writer
 from opkit.errors import ApiError, Conflict, NotFound
 
-logger = logging.getLogger("opkit.finalizers")
+logger = get_logger("opkit.finalizers")
 
 # Attempts per change when other clients write concurrently. Each uses a fresh body.
 _TRIES = 10

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
-import logging
 import re
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Any
@@ -20,13 +19,14 @@ from opkit._core.api.body import Raw, reference
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource
 from opkit._core.safe_text import escape_line
+from opkit._logging import get_logger
 from opkit._runtime.writer.parse_errors import causes_of
 from opkit.errors import ApiError
 
 if TYPE_CHECKING:
     from opkit._kubemodel.structure import SchemaNode
 
-logger = logging.getLogger("opkit.objects")
+logger = get_logger("opkit.objects")
 
 # Seconds until a write requests a schema again. That of a new CRD is published with a delay.
 _SCHEMA_LIFETIME = 300.0

@@ -116,10 +116,14 @@ def test_list_of_opkit_loggers_is_complete():
     for path in Path(opkit.__file__).parent.rglob("*.py"):
         module = ".".join(["opkit", *path.relative_to(Path(opkit.__file__).parent).with_suffix("").parts])
         for node in ast.walk(ast.parse(path.read_text())):
-            if isinstance(node, ast.Call) and getattr(node.func, "attr", "") == "getLogger" and node.args:
+            if (
+                isinstance(node, ast.Call)
+                and ast.unparse(node.func).endswith(("getLogger", "get_logger"))
+                and node.args
+            ):
                 name = node.args[0]
                 names.add(name.value if isinstance(name, ast.Constant) else module if name.id == "__name__" else None)
-    assert {name for name in names if name and name.startswith("opkit")} <= set(logs.OPKIT_LOGGERS)
+    assert {name for name in names if name and name.startswith("opkit")} <= set(logs._OPKIT_LOGGERS)
 
 
 def test_explicitly_disabled_logger_stays_disabled(said):

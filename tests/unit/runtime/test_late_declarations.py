@@ -89,17 +89,19 @@ def test_a_decorator_that_names_the_running_registry_gets_a_warning(webapps, reg
     op = webapps()
     op.drain()
     opkit.reconcile("secrets", registry=registry)(lambda: None)
-    op.drain()
+    op.advance(5)
     assert len(warnings(caplog)) == 1
 
 
-def test_a_handler_that_is_added_before_the_next_compilation_gets_none(webapps, registry, caplog):
+@pytest.mark.parametrize("kill", [False, True])
+def test_a_handler_that_is_added_before_the_next_compilation_gets_none(webapps, registry, caplog, kill):
     op, names = webapps(), []
     op.add("secrets", "key")
     op.drain()
     opkit.reconcile("secrets", registry=registry)(lambda name: names.append(name))
-    op.restart()
     op.drain()
+    op.restart(kill=kill)
+    op.advance(5)
     assert names == ["key"] and not warnings(caplog)
 
 

@@ -8,7 +8,7 @@ import pydantic
 import pytest
 
 import opkit
-from opkit._logging import OPKIT_LOGGERS
+from opkit._cli.logs import _OPKIT_LOGGERS
 from opkit.observer import Observer
 from opkit.testing import FakeEventInjector
 from tests.support.sizes import seeds
@@ -34,7 +34,7 @@ def failing_logs(place="handler", error=ConnectionError):
     handler.emit = fail
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(logging.root, "handlers", [handler])
-        for name in OPKIT_LOGGERS if place == "filter" else ():
+        for name in _OPKIT_LOGGERS if place == "filter" else ():
             patch.setattr(logging.getLogger(name), "filters", [*logging.getLogger(name).filters, fail])
         yield records
 
@@ -73,7 +73,7 @@ def test_retries_conditions_events_and_metrics_are_unchanged(caplog, capsys, pla
     expected = activity()
     with failing_logs(place, error):
         assert activity() == expected
-    report = "('the log service is down') for this WARNING record of opkit.objects: Reconciling.\n"
+    report = "the log service is down' for this WARNING record of opkit.objects: 'Reconciling.'\n"
     assert capsys.readouterr().err.count(report) == 4
 
 
@@ -128,6 +128,16 @@ def test_an_observer_that_raises_is_disabled_even_if_that_cannot_be_logged(monke
     assert len(calls) == 1
 
 
+def test_a_warning_of_the_compiler_does_not_fail_the_compilation(registry):
+    @opkit.reconcile(APPS, registry=registry)
+    def reconcile(fencing_token=5):
+        """Have a default for an injected argument."""
+
+    with failing_logs() as records:
+        registry.compile()
+    assert records
+
+
 def test_the_report_has_no_input_of_a_validation_error_and_no_forged_line(webapps, capsys):
     class Login(pydantic.BaseModel):
         port: int
@@ -143,4 +153,4 @@ def test_the_report_has_no_input_of_a_validation_error_and_no_forged_line(webapp
         op.add("webapps", "shop")
         op.drain()
     report = capsys.readouterr().err
-    assert "Invalid:\n  [ERROR] forged\\x1b[2J" in report and "nobody-may-see" not in report
+    assert r"Invalid:\n[ERROR] forged\x1b[2J" in report and "nobody-may-see" not in report
