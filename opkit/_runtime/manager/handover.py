@@ -164,13 +164,14 @@ class ShardHandover:
 
 
 def _log_takeover(before: ShardMap | None, status: ElectionStatus) -> None:
-    """Log the shards that a new shard map gives to this replica from each replica that has died."""
+    """Log the shards that a new shard map gives to this replica from each other replica that has died."""
     if before is None or (after := status.shard_map) is None or after is before:
         return
     shards_of = {member.process: member.shards for member in after.members.values()}
-    for name, member in before.members.items():
-        has_died = member.process not in shards_of and name not in status.leavers
-        if has_died and (taken := member.shards & shards_of.get(status.identity, frozenset())):
+    own_names = {name for name, member in after.members.items() if member.process == status.identity}
+    for name in sorted(before.members.keys() - own_names - status.leavers):
+        member = before.members[name]
+        if member.process not in shards_of and (taken := member.shards & shards_of.get(status.identity, frozenset())):
             logger.info("Taking over %d shards from %s, which stopped without handing them over.", len(taken), name)
 
 

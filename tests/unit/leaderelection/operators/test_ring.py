@@ -248,6 +248,19 @@ def test_each_replica_logs_its_takeover_from_a_dead_one(ring, caplog, end, lines
     assert sum(int(words[2]) for words in logged) == (shards if lines else 0)
 
 
+@pytest.mark.rule("11.18")
+@pytest.mark.full(keep=1)
+def test_restarted_replica_logs_no_takeover_from_itself(ring, caplog):
+    caplog.set_level("INFO", "opkit.lease")
+    replica_group = ring(count=3)
+    shards = replica_group[0].operator.leadership().owned_shards
+    replica_group[0].kill()
+    replica_group[0].restart()
+    replica_group.advance(120)
+    assert replica_group[0].operator.leadership().owned_shards == shards
+    assert not [message for message in caplog.messages if message.startswith("Taking over")]
+
+
 @pytest.mark.full(keep=1)
 def test_handover_with_a_sync_handler_reconciles_the_moved_objects(ring):
     names = []
