@@ -125,6 +125,7 @@ class QueueClient:
         self.failure_listeners: dict[tuple[str, str], Callable[[Sequence[Entry], float], None]] = {}
         """By resource and controller: what gets the failing objects' entries, and the time that the list covers."""
         self._is_counted = False
+        self._last_count_took = 0.0
         self._clock = clock
         self._leader_state = leader_state
         self._hold = hold
@@ -388,9 +389,7 @@ class QueueClient:
             self._identity = identity
 
     async def _count(self) -> None:
-        """
-        Count the shared queue's entries for metrics, then sleep until the next count: longer, if this one was slow.
-        """
+        """Count the shared queue's entries for metrics, then sleep until the next count: longer, if counts are slow."""
         begun = self._clock.now()
         try:
             counts = await self._backend.counts()
@@ -402,7 +401,9 @@ class QueueClient:
             if not isinstance(error, QueueBackendUnavailable):  # the other loops log an outage
                 raise
         took = self._clock.now() - begun if self._is_counted else 0.0  # a timeout says nothing about the cost
-        await self._clock.sleep(max(_COUNTS, 100 * min(took, 1.0)))
+        cost = min(took, self._last_count_took, 1.0)  # a single slow count may have waited for an outage to end
+        self._last_count_took = took
+        await self._clock.sleep(max(_COUNTS, 100 * cost))
 
     async def _report_failures(self, since: float) -> None:
         if self._list_failed is None:

@@ -112,6 +112,21 @@ def test_the_gauges_of_the_backlog_are_absent_during_an_outage(group, name):
     assert values(group.operator, name) == before and values(group.operator, "opkit_backlog_up") == [1]
 
 
+@pytest.mark.parametrize(("slow_counts", "is_current"), [(1, True), (2, False)])
+def test_only_repeated_slow_counts_delay_the_gauges(group, monkeypatch, slow_counts, is_current):
+    counts, delays = MemoryBackend.counts, [2] * slow_counts
+
+    async def slow(backend):
+        await asyncio.sleep(delays.pop() if delays else 0)
+        return await counts(backend)
+
+    monkeypatch.setattr(MemoryBackend, "counts", slow)
+    group.advance(40)
+    add(group, 3)
+    group.advance(20)
+    assert sum(values(group.operator, "opkit_backlog_waiting")) == (3 if is_current else 0)
+
+
 def test_a_worker_exports_no_gauge_about_all_objects(group):
     worker = group.start("a", settings=settings(parallel__limit=1)).operator
     add(group, 30)
