@@ -176,9 +176,9 @@ def of_our_dashboard():
 
 
 def of_alerts():
-    """Yield the alert expressions without their thresholds, except those for leader election and shards."""
+    """Yield the alert expressions without their thresholds, except those that need replicas or a shared queue."""
     for rule in yaml.safe_load(ALERTS.read_text())["groups"][0]["rules"]:
-        if "leader_election" not in rule["expr"] and "opkit_slots" not in rule["expr"]:
+        if not re.search("leader_election|opkit_slots|opkit_backlog_up", rule["expr"]):
             yield from re.sub(r" (==|>|<) [\d.]+", "", rule["expr"]).split("unless")
 
 
