@@ -77,7 +77,19 @@ def test_replays_and_kills_leave_no_connection(op, stored, database):
     assert stored() == {"books": 1}
 
 
+@pytest.fixture
+def closed_connections(postgres, mocker):
+    """Close the connections of killed operators, which would otherwise warn in whichever test collects them."""
+    import psycopg
+
+    connect = mocker.spy(psycopg, "connect")
+    yield
+    for connection in connect.spy_return_list:
+        connection.close()
+
+
 @pytest.mark.opkit_faults
+@pytest.mark.usefixtures("closed_connections")
 @pytest.mark.parametrize("connection", ["psycopg.connect(URL)", "contextlib.nullcontext(CONNECTION)"])
 def test_a_kill_releases_the_row_lock_of_a_blocking_client(postgres, event_injector, tmp_path, connection):
     url, read = postgres
