@@ -5,6 +5,7 @@ from __future__ import annotations
 MODULES = {
     "opkit._workqueue.backend": "opkit._sharedqueue.backend",  # in pickled queue entries
     "opkit._workqueue.backlog": "opkit._sharedqueue.backend",  # likewise
+    "opkit._workqueue.backends.memory": "opkit._sharedqueue.backends.memory",  # in the fixtures of released tests
     "opkit.backlog": "opkit.shared_queue",
     "opkit.choices": "opkit._core.config.settings",
     "opkit.cli": "opkit._cli",  # the console script of an editable install
@@ -19,7 +20,7 @@ MODULES = {
     "opkit.settings_group": "opkit._core.config.settings",
     "opkit.triggers": "opkit._core.reconcile.triggers",
 }
-EMPTY_PACKAGES = ("opkit.flow", "opkit.flow.workqueue")
+EMPTY_PACKAGES = ("opkit._workqueue.backends", "opkit.flow", "opkit.flow.workqueue")
 
 _QUEUE_ERRORS = {"BacklogError": "QueueBackendError", "BacklogUnavailable": "QueueBackendUnavailable"}
 
