@@ -31,8 +31,8 @@ from opkit._runtime.handlers.secondaries import Secondaries
 from opkit._runtime.handlers.status_warnings import StatusWarnings
 from opkit._runtime.handlers.tools import HandlerTools
 from opkit._runtime.observers.observer import Observer
+from opkit._runtime.protection.protected_references import Protections
 from opkit._runtime.scheduling.throttle import Throttle
-from opkit._runtime.sources.protected_references import Protections
 from opkit._workqueue.coordinator import Coordinator
 from opkit._workqueue.requests import Request
 from opkit.errors import ApiError, InvalidObject, Throttled, describe

@@ -19,11 +19,11 @@ from opkit._runtime.controller.calls import HandlerCalls
 from opkit._runtime.controller.children_cleanup import ChildrenCleanup
 from opkit._runtime.controller.results import Results
 from opkit._runtime.patching.unsent import UnsentPatches
+from opkit._runtime.protection.object_usage import ObjectUsage
+from opkit._runtime.protection.usage_graph import Node
+from opkit._runtime.protection.wait_reports import WaitReports
 from opkit._runtime.resource.finalizers import Finalizers
 from opkit._runtime.resource.selection import ControllerSelector, Selection
-from opkit._runtime.sources.object_usage import ObjectUsage
-from opkit._runtime.sources.usage_graph import Node
-from opkit._runtime.sources.wait_reports import WaitReports
 from opkit._runtime.writer.writer import ObjectGone, Writer
 from opkit._workqueue.requests import Request
 from opkit.errors import ApiError

@@ -22,19 +22,19 @@ from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.manager.modes import Mode
 from opkit._runtime.manager.served_resource import Controller, ServedResource
 from opkit._runtime.manager.wiring import secondary_informer
+from opkit._runtime.protection.object_usage import ObjectUsage
+from opkit._runtime.protection.protected_references import Hop
+from opkit._runtime.protection.protector import Protector, Referrers
+from opkit._runtime.protection.wait_reports import WaitReports
 from opkit._runtime.sources.dependents import Dependents
 from opkit._runtime.sources.label_index import LabelIndex
 from opkit._runtime.sources.mapper import Mapper
-from opkit._runtime.sources.object_usage import ObjectUsage
-from opkit._runtime.sources.protected_references import Hop
-from opkit._runtime.sources.protection import Protector, Referrers
 from opkit._runtime.sources.reader import SecondaryReader
 from opkit._runtime.sources.referenced import NamespaceSource, Referenced, SelectedNamespaces
 from opkit._runtime.sources.references import ChainedIndex, ReferenceIndex
 from opkit._runtime.sources.relations import PrimaryIndex
 from opkit._runtime.sources.secondary import former_owners, owners
 from opkit._runtime.sources.targets import Target, namespace_targets, targets_in
-from opkit._runtime.sources.wait_reports import WaitReports
 
 logger = get_logger("opkit.objects")
 

@@ -27,6 +27,8 @@ from opkit._runtime.controller.results import Results
 from opkit._runtime.controller.selector_exit import SelectorExit
 from opkit._runtime.controller.shared_failures import SharedFailures
 from opkit._runtime.handlers.secondaries import Secondaries
+from opkit._runtime.protection.protected_references import Protections
+from opkit._runtime.protection.protector import Protector
 from opkit._runtime.resource.caches import Caches
 from opkit._runtime.resource.finalizers import Finalizers
 from opkit._runtime.resource.kind import KindState
@@ -35,8 +37,6 @@ from opkit._runtime.resource.tracking import ObjectTracker
 from opkit._runtime.scheduling.scheduler import Scheduler
 from opkit._runtime.scheduling.throttle import Throttle
 from opkit._runtime.sources.polling import Poller
-from opkit._runtime.sources.protected_references import Protections
-from opkit._runtime.sources.protection import Protector
 from opkit._workqueue.coordinator import ControllerQueue, Coordinator
 from opkit._workqueue.requests import Request
 

@@ -54,6 +54,9 @@ from opkit._runtime.observers.child_loops import ChildLoops
 from opkit._runtime.observers.decision_log import DecisionLog
 from opkit._runtime.observers.observer import Observers
 from opkit._runtime.patching.unsent import UnsentPatches
+from opkit._runtime.protection.object_usage import ObjectUsage
+from opkit._runtime.protection.protected_references import Protections
+from opkit._runtime.protection.wait_reports import WaitReports
 from opkit._runtime.recorder.failure_events import FailureEvents
 from opkit._runtime.resource.caches import Caches
 from opkit._runtime.resource.finalizers import FinalizerResults, Finalizers, kopf_finalizer_of
@@ -65,9 +68,6 @@ from opkit._runtime.resource.undeclared_finalizers import UndeclaredFinalizers
 from opkit._runtime.scheduling.priority import LowPriorityRuns
 from opkit._runtime.scheduling.retry_policy import RetryPolicy
 from opkit._runtime.scheduling.throttle import Throttle
-from opkit._runtime.sources.object_usage import ObjectUsage
-from opkit._runtime.sources.protected_references import Protections
-from opkit._runtime.sources.wait_reports import WaitReports
 from opkit._runtime.writer.field_managers import field_manager, finalizer_manager
 from opkit._workqueue.coordinator import ControllerQueue, Coordinator
 from opkit.errors import StartupError

@@ -32,7 +32,7 @@ from opkit._core.api.body import identity
 from opkit._core.api.protocol import Batch, Topology
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._runtime.handlers.run import current_run
-from opkit._runtime.sources.usage_graph import is_in_use_finalizer
+from opkit._runtime.protection.usage_graph import is_in_use_finalizer
 from opkit.errors import ApiError
 from opkit.testing._connection import ProcessConnection
 from opkit.testing._guesses import PlaceholderCrds

@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from opkit._core.api.body import finalizers
 from opkit._core.bounded_dict import BoundedDict
-from opkit._runtime.sources.usage_graph import Node, find_path, in_use_finalizers, waiting_lineage
+from opkit._runtime.protection.usage_graph import Node, find_path, in_use_finalizers, waiting_lineage
 
 # The number of results and of changed referrers that are kept. Beyond that, a search starts from the beginning.
 _REMEMBERED = 1_000

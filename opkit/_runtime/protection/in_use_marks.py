@@ -13,7 +13,7 @@ from opkit._core.api.body import Raw, finalizers, metadata, reference
 from opkit._core.api.marks import USED_FROM_ANNOTATION
 from opkit._core.api.resource import Resource
 from opkit._logging import get_logger
-from opkit._runtime.sources.usage_graph import in_use_finalizers
+from opkit._runtime.protection.usage_graph import in_use_finalizers
 from opkit._runtime.writer import finalizer_list
 from opkit._runtime.writer.annotation_patch import annotating
 from opkit._runtime.writer.writer import Writer

@@ -9,7 +9,7 @@ from opkit._core.api.body import Raw, identity, metadata
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import TrackedResource
 from opkit._runtime.cache.informer import Informer
-from opkit._runtime.sources.protection import Protector
+from opkit._runtime.protection.protector import Protector
 from opkit._runtime.sources.references import ReferenceIndex
 from opkit._runtime.sources.secondary import Name, name_of
 from opkit._runtime.writer.writer import Writer

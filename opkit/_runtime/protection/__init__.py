@@ -1,0 +1,1 @@
+"""Protect the objects that `@opkit.references(..., protect=True)` names, and report the deletions that wait."""
