@@ -145,6 +145,7 @@ def reconcile(
     retry: Retry | None = None,
     timeout: Seconds | FromSettings | None = FROM_SETTINGS,
     resync: Seconds | FromSettings | None = FROM_SETTINGS,
+    min_interval: Seconds | None = None,
     on_invalid: Callable[..., Any] | None = None,
     health: bool = False,
     error_condition: str | None = None,
@@ -179,6 +180,8 @@ def reconcile(
     - `retry`: the retry policy for failed reconciles.
     - `timeout`: the time limit for one reconcile, in seconds; `None` means no limit.
     - `resync`: seconds after the last reconcile until an unchanged object is reconciled again; `None` disables resync.
+    - `min_interval`: the least number of seconds between the starts of an object's reconciles. Triggers in between are
+      merged. A deletion does not wait. This can't be combined with a shared queue.
     - `on_invalid`: a handler to call instead when the object fails validation against the function's types. It can take
       the argument `errors`.
     - `health`: whether to report the object's health to Helm, Flux and `kubectl wait`. The handler sets the condition

@@ -284,6 +284,10 @@ def _next(entry: Decision) -> str:
     return f"next {entry['subject']}{attempt}, because {describe_triggers(entry['trigger'])}, at"
 
 
+def _delayed(entry: Decision) -> str:
+    return f"reconcile delayed by {duration(entry['due_in'])}, because {entry['why']}{_times(entry)}"
+
+
 def _dropped(entry: Decision) -> str:
     return f"reconcile skipped: {entry['why']}{_times(entry)}"
 
@@ -305,6 +309,7 @@ _SENTENCES: dict[str, tuple[str, Callable[[Decision], str]]] = {
     "writes": ("write", _writes),
     "skipped_applies": ("ignored", _skipped_applies),
     "next": ("next", _next),
+    "delayed": ("request", _delayed),
     "dropped": ("ignored", _dropped),
     "warning": ("warning", _warning),
 }

@@ -170,6 +170,7 @@ CONTROLLER: Mapping[str, Callable[[Any], Any]] = {
     "retry": retry,
     "timeout": _limit("timeout"),
     "resync": _limit("resync"),
+    "min_interval": functools.partial(duration, what="min_interval", off="None turns it off"),
     "health": functools.partial(flag, what="health"),
     "error_condition": _error_condition,
     "throttle_key": _throttle_key,

@@ -139,6 +139,8 @@ class ControllerPlan:
     """Seconds after its last reconcile until an unchanged object is reconciled again; `None` disables resync."""
     timeout: float | FromSettings | None = FROM_SETTINGS
     """The time limit for one reconcile, in seconds; `None` means no limit."""
+    min_interval: float | None = None
+    """The least number of seconds between the starts of an object's reconciles."""
     error_condition: str | None = None
     """The type of the status condition that reports failed reconciles."""
     throttle_key: Callable[[Body], Hashable] | None = None

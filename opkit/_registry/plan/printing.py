@@ -109,6 +109,8 @@ def _controller_lines(controller: ControllerPlan) -> Iterator[str]:
                 yield _row("throttle", f"by {function_name(value)}")
             case "external_fields" if value is not None:
                 yield _row("external", ", ".join(f"status.{name}" for name in value) or "none")
+            case "min_interval" if value:
+                yield _row("interval", f"at least {_time(value)} between the starts of an object's reconciles")
             case "retry":
                 yield _row("retry", _retry(value))
             case "resync":

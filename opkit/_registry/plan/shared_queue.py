@@ -16,6 +16,7 @@ def find_problems(resources: Iterable[ResourcePlan], settings: Settings) -> Iter
     resources = list(resources)
     if settings.queue.is_shared:
         yield from _version_problems(resources)
+        yield from _interval_problems(resources)
     elif settings.queue.strategy not in tuple(QueueStrategy):
         yield from _custom_queue_problems(resources)
     if settings.queue.role is Role.ALL:
@@ -63,6 +64,16 @@ def _worker_problems(controller: ControllerPlan, settings: Settings) -> Iterator
 
 def _problem(handler: Handler, message: str) -> Problem:
     return Problem(handler.file, handler.line, f"settings.queue.role: {message}")
+
+
+def _interval_problems(resources: Sequence[ResourcePlan]) -> Iterator[Problem]:
+    for controller in (one for resource in resources for one in resource.controllers if one.min_interval):
+        yield Problem(
+            controller.reconcile.file,
+            controller.reconcile.line,
+            "settings.queue.strategy: min_interval= can't be used with a shared queue, because a process does not know "
+            "when another one has reconciled an object; remove it, or use leader election or sharding instead",
+        )
 
 
 def _version_problems(resources: Sequence[ResourcePlan]) -> Iterator[Problem]:

@@ -32,6 +32,7 @@ from opkit._runtime.handlers.status_warnings import StatusWarnings
 from opkit._runtime.handlers.tools import HandlerTools
 from opkit._runtime.observers.observer import Observer
 from opkit._runtime.protection.protected_references import Protections
+from opkit._runtime.scheduling.min_interval import MinInterval
 from opkit._runtime.scheduling.throttle import Throttle
 from opkit._workqueue.coordinator import Coordinator
 from opkit._workqueue.requests import Request
@@ -53,6 +54,7 @@ class HandlerCalls:
         invoker: Invoker,
         results: Results,
         throttle: Throttle,
+        min_interval: MinInterval | None,
         coordinator: Coordinator,
         leader_state: LeaderState,
         run_numbers: Iterator[int],
@@ -69,6 +71,7 @@ class HandlerCalls:
         self._invoker = invoker
         self._results = results
         self._throttle = throttle
+        self._min_interval = min_interval
         self._coordinator = coordinator
         self._leader_state = leader_state
         self._run_numbers = run_numbers
@@ -201,6 +204,8 @@ class HandlerCalls:
         failure = await self._hide_foreign_ids(handler, run) if self._tools.external_fields.is_used else None
         if wait := self._throttle.pause(subject.body):  # the requests that prepare a call take time
             return _waiting(wait)
+        if self._min_interval is not None and handler in (self._plan.reconcile, self._plan.on_invalid):
+            self._min_interval.note_call(uid)
         started = self._clock.now()
         call: Call | None = None
         refusals: list[Throttled] = []

@@ -101,6 +101,12 @@ class Reporter:
         """Report the request that follows a reconcile."""
         self._observer.on_next(again.key, self._name, again.due - now, again.triggers, again.attempt)
 
+    def on_delayed(self, request: Request, why: str) -> None:
+        """Report a request that has returned to the queue without a run."""
+        due_in = request.due - self._now()
+        self._decision_log.note_delay(request.key, self._name, due_in, why)
+        self._decision_log.on_next(request.key, self._name, due_in, request.triggers, request.attempt)
+
     def forget(self, uid: str) -> None:
         """Forget the recent updates of an object and its children."""
         self._loops.forget(uid)

@@ -31,6 +31,7 @@ from opkit._runtime.conditions.error_tracker import ErrorTracker, ErrorTrackers
 from opkit._runtime.conditions.health_triggers import HealthTriggers
 from opkit._runtime.controller.calls import HandlerCalls
 from opkit._runtime.controller.children_cleanup import ChildrenCleanup
+from opkit._runtime.controller.delays import Delays
 from opkit._runtime.controller.delete_queue import DeleteQueue
 from opkit._runtime.controller.event_handler import EventHandler
 from opkit._runtime.controller.finalizer_calls import FinalizerCalls
@@ -65,6 +66,7 @@ from opkit._runtime.resource.kopf_leftovers import KopfLeftovers, WatchedVersion
 from opkit._runtime.resource.selection import ControllerSelector, KeptObjects, Selection, selects_content
 from opkit._runtime.resource.tracking import ObjectTracker
 from opkit._runtime.resource.undeclared_finalizers import UndeclaredFinalizers
+from opkit._runtime.scheduling.min_interval import MinInterval
 from opkit._runtime.scheduling.priority import LowPriorityRuns
 from opkit._runtime.scheduling.retry_policy import RetryPolicy
 from opkit._runtime.scheduling.throttle import Throttle
@@ -347,6 +349,7 @@ class Wiring:
             on_child_write=reporter.loop_warnings.check,
         )
         protections = Protections(runtime.cluster, runtime.writer)
+        min_interval = MinInterval(plan.min_interval, now) if plan.min_interval else None
         calls = HandlerCalls(
             plan,
             resource=resource,
@@ -357,6 +360,7 @@ class Wiring:
             invoker=runtime.invoker,
             results=results,
             throttle=throttle,
+            min_interval=min_interval,
             coordinator=kind.coordinator,
             leader_state=runtime.leader_state,
             run_numbers=runtime.run_numbers,
@@ -446,6 +450,8 @@ class Wiring:
                 now=now,
             ).serve
         controller_queue.serve = traced(controller_queue.serve, plan.name, resource, selector.store.get)
+        if min_interval is not None:
+            controller_queue.serve = Delays(controller_queue.serve, selector.store, reporter, min_interval).serve
         kind.coordinator.join(controller_queue)
         deletions = None
         if plan.delete is not None:

@@ -44,6 +44,7 @@ _FIELDS: dict[str, tuple[str, ...]] = {
     "writes": ("controller", "writes", "more", "more_deletions"),
     "skipped_applies": ("controller", "children", "more"),
     "next": ("controller", "due_in", "trigger", "attempt"),
+    "delayed": ("controller", "due_in", "why"),
     "dropped": ("controller", "why"),
     "warning": ("message",),
 }
@@ -182,6 +183,10 @@ class DecisionLog(Observer):
 
     def on_next(self, uid: str, controller: str, due_in: float, triggers: frozenset[Trigger], attempt: int) -> None:
         self._note(uid, "next", controller, due_in, triggers, attempt)
+
+    def note_delay(self, uid: str, controller: str, due_in: float, why: str) -> None:
+        """Record that an object's reconcile was due, but must wait."""
+        self._note(uid, "delayed", controller, due_in, why)
 
     def on_settled_write(self, uid: str, write: Write, sent: bool, why: str) -> None:
         self._note(uid, "write", write.verb, write.resource, write.subresource, sent, why)
