@@ -34,6 +34,7 @@ from opkit._core.api.protocol import (
     Batch,
     EventType,
     LogOptions,
+    Lookups,
     Mark,
     PatchType,
     Propagation,
@@ -325,7 +326,11 @@ class SimulatedCluster:
         return [(type, {**endpoint.decode(record), "kind": current.kind}) for type, record in changes]
 
     async def topology(
-        self, selectors: frozenset[ResourceSelector], namespaces: frozenset[str], clusterwide: bool
+        self,
+        selectors: frozenset[ResourceSelector],
+        namespaces: frozenset[str],
+        clusterwide: bool,
+        lookups: Lookups | None = None,
     ) -> AsyncGenerator[Topology, None]:
         wakeup = Wakeup()
         # Start watching before the first read, so that no change is missed.
@@ -335,14 +340,15 @@ class SimulatedCluster:
         ]
         last: Topology | None = None
         try:
-            while True:
-                current = topology.of(self.store, selectors, namespaces, clusterwide, last)
-                if current != last:
-                    last = current
-                    yield current
-                await wakeup.wait(None)
-                for watcher in watchers:
-                    watcher.drain()
+            with (lookups or Lookups()).notifying(wakeup.wake):
+                while True:
+                    current = topology.of(self.store, selectors, namespaces, clusterwide, last, lookups)
+                    if current != last:
+                        last = current
+                        yield current
+                    await wakeup.wait(None)
+                    for watcher in watchers:
+                        watcher.drain()
         finally:
             for watcher in watchers:
                 watcher.close()

@@ -7,7 +7,7 @@ from collections.abc import Collection
 from opkit._apiserver.kinds import crds
 from opkit._apiserver.store import ClusterStore
 from opkit._core.api import namespace_patterns
-from opkit._core.api.protocol import Topology
+from opkit._core.api.protocol import Lookups, Topology
 from opkit._core.api.resolution import unresolved
 from opkit._core.api.resource import Resource, ResourceSelector
 
@@ -21,6 +21,7 @@ def of(
     patterns: frozenset[str],
     clusterwide: bool,
     before: Topology | None = None,
+    lookups: Lookups | None = None,
 ) -> Topology:
     """
     Return the resources that match an operator's selectors, and the namespaces that match its patterns.
@@ -28,6 +29,8 @@ def of(
     `before` is the previous result. Empty `patterns` mean all namespaces.
     """
     served = store.resources()
+    answered = lookups.selectors if lookups is not None else {}
+    selectors = dict.fromkeys([*selectors, *answered.values()])
     claims = {}
     for selector in selectors:
         last = before.claims.get(selector) if before is not None else None
@@ -37,12 +40,13 @@ def of(
             claims[selector] = found
     reasons = unresolved([one for one in selectors if one not in claims], served)
     if clusterwide or not patterns:
-        return Topology.of(claims, {None}, reasons)
+        return Topology.of(claims, {None}, reasons, answered)
     names = [record.name for record in store.records(store.endpoint("", "v1", "namespaces"))]
     return Topology.of(
         claims,
         (name for name in names if any(namespace_patterns.matches(name, pattern) for pattern in patterns)),
         reasons,
+        answered,
     )
 
 

@@ -54,6 +54,8 @@ def status_sections(found: dict[str, Any]) -> Iterator[str]:
         yield "\n".join(_loops(loops))
     if throttled := [row for row in found["controllers"] if row.get("throttled")]:  # older operators don't send it
         yield "\n".join(map(_throttling, throttled))
+    if dynamic := sorted(one["stream"] for one in found["streams"] if one.get("dynamic")):  # older ones don't send it
+        yield "\n".join(['Watches for "*":', *dynamic])
     if troubles := [*_unwatched_resources(found), *_watch_problems(found["streams"]), *_poll_problems(found["polls"])]:
         yield "\n".join(troubles)
     for one in found.get("undeclared_finalizers", ()):  # older operators don't send it

@@ -9,15 +9,17 @@ used.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import random
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Protocol
 
+from opkit._client.group_scans import GroupScans
 from opkit._client.resumable_watch import Watchable, resumable_watch
 from opkit._client.timeouts import DISCOVERY_TIMEOUT
 from opkit._core.api import namespace_patterns
 from opkit._core.api.body import Raw
-from opkit._core.api.protocol import Mark, Topology, WatchScope
+from opkit._core.api.protocol import Lookups, Mark, Topology, WatchScope
 from opkit._core.api.resolution import resolution_error, unresolved
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.timing.backoff import Backoff, RateLimit
@@ -361,7 +363,11 @@ class Discovery:
     # Continuous discovery
 
     async def topology(
-        self, selectors: frozenset[ResourceSelector], patterns: frozenset[str], clusterwide: bool
+        self,
+        selectors: frozenset[ResourceSelector],
+        patterns: frozenset[str],
+        clusterwide: bool,
+        lookups: Lookups | None = None,
     ) -> AsyncGenerator[Topology, None]:
         """
         Yield the resources and namespaces that the operator can watch: once at the start, and again after each change.
@@ -372,6 +378,9 @@ class Discovery:
         namespaces: set[str | None] = {None} if clusterwide else set(self._namespaces.get(patterns, ()))
         has_only_roles = not clusterwide and namespace_patterns.exact(patterns) == patterns
         watchers = [asyncio.ensure_future(self._watch_crds(changed, may_be_forbidden=has_only_roles))]
+        lookups = lookups or Lookups()
+        scans = GroupScans(lookups, self._scan_groups, self._is_known)
+        stack = contextlib.ExitStack()
         try:
             if not clusterwide:
                 known = asyncio.Event()
@@ -379,23 +388,33 @@ class Discovery:
                 watchers.append(asyncio.ensure_future(following))
                 # Wait for the namespaces, even if a CRD changes first: a topology without them would make their objects
                 # look deleted.
-                await self._wait(known, watchers, None)
+                await self._wait([known], watchers, None)
+            stack.enter_context(lookups.notifying(scans.updated.set))
             last: Topology | None = None
             rescan_delays, debounce = iter(_RESCAN_DELAYS), _SETTLE
             has_changed = True
             while True:
                 changed.clear()
                 if has_changed or any(one.group is None and one not in self._claims for one in selectors):
-                    await self._scan_all(selectors)
+                    await self._scan_all(selectors, scans.groups())
                 else:
                     await self._scan_groups(self._groups_of(selectors))
-                claims = await self._resolve_watchable(selectors)
-                current = Topology.of(claims, namespaces, self._unresolved(selectors - claims.keys()))
-                if current != last:
-                    last = current
-                    yield current
-                wait = next(rescan_delays, _RESCAN_DELAYS[-1] if self._must_poll(selectors) else None)
-                if has_changed := await self._wait(changed, watchers, wait):
+                scans.start(scans.groups() - self._groups_of(selectors))
+                delay, scanned = next(rescan_delays, None), _now()
+                while True:  # a lookup needs another topology, but no rescan
+                    answered = scans.answered()
+                    wanted = selectors.union(answered.values())
+                    claims = await self._resolve_watchable(wanted)
+                    reasons = self._unresolved(wanted - claims.keys())
+                    current = Topology.of(claims, namespaces, reasons, answered, self._failing_groups())
+                    if current != last:
+                        last = current
+                        yield current
+                    wait = delay or (_RESCAN_DELAYS[-1] if self._must_poll(wanted) else None)
+                    await self._wait([changed, scans.updated], watchers, wait and max(0.0, scanned + wait - _now()))
+                    if changed.is_set() or not scans.updated.is_set():
+                        break
+                if has_changed := changed.is_set():
                     rescan_delays = iter(_RESCAN_DELAYS)
                     self._stale |= self._known.keys()  # so that `resolve` also sees the change
                     await asyncio.sleep(debounce)
@@ -404,17 +423,25 @@ class Discovery:
                     # The burst is over, so reset the debounce delay.
                     debounce = _SETTLE
         finally:
+            stack.close()
             self._change_events.discard(changed)
             if not clusterwide:
                 self._namespaces[patterns] = frozenset(namespaces)
+            watchers += scans.tasks.values()
             for watcher in watchers:
                 watcher.cancel()
             await asyncio.gather(*watchers, return_exceptions=True)
 
     def _unresolved(self, selectors: Iterable[ResourceSelector]) -> dict[ResourceSelector, str]:
         known = [resource for found in self._known.values() for resource in found]
-        failed = self._failed | self._incomplete_groups() | (set() if self._has_groups else {"/apis"})
-        return unresolved(selectors, known, failed)
+        return unresolved(selectors, known, self._failing_groups() | (set() if self._has_groups else {"/apis"}))
+
+    def _failing_groups(self) -> set[str]:
+        return self._failed | self._incomplete_groups()
+
+    def _is_known(self, selector: ResourceSelector) -> bool:
+        """Return whether the last scan of a resource's group has found it."""
+        return bool(selector.select(self._known.get(selector.group or "", ())))
 
     def _must_poll(self, selectors: Iterable[ResourceSelector]) -> bool:
         """
@@ -426,7 +453,7 @@ class Discovery:
         groups = self._groups_of(selectors)
         # The group of a CRD always contains a dot.
         is_unwatched = self._is_polling and any("." in group for group in groups)
-        return is_unwatched or not groups.isdisjoint(self._failed | self._incomplete_groups())
+        return is_unwatched or not groups.isdisjoint(self._failing_groups())
 
     def _groups_of(self, selectors: Iterable[ResourceSelector]) -> set[str]:
         """
@@ -436,23 +463,23 @@ class Discovery:
         return {group for group in groups if group is not None}
 
     async def _wait(
-        self, event: asyncio.Event, watchers: Sequence[asyncio.Future[None]], timeout: float | None
-    ) -> bool:
+        self, events: Iterable[asyncio.Event], watchers: Sequence[asyncio.Future[None]], timeout: float | None
+    ) -> None:
         """
-        Wait up to `timeout` seconds for an `asyncio.Event`, and return whether it is set.
+        Wait up to `timeout` seconds until one of the events is set.
 
         If one of the `watchers` tasks fails first, raise its exception.
         """
-        waiting = asyncio.ensure_future(event.wait())
-        both: list[asyncio.Future[Any]] = [waiting, *watchers]
+        waiting = [asyncio.ensure_future(event.wait()) for event in events]
+        both: list[asyncio.Future[Any]] = [*waiting, *watchers]
         try:
             await asyncio.wait(both, timeout=timeout, return_when=asyncio.FIRST_COMPLETED)
         finally:
-            waiting.cancel()
+            for task in waiting:
+                task.cancel()
         for watcher in watchers:
             if watcher.done():
                 watcher.result()
-        return event.is_set()
 
     async def _resolve_watchable(self, selectors: Iterable[ResourceSelector]) -> dict[ResourceSelector, Resource]:
         """Resolve each selector to the resource to watch, omitting the selectors that match no watchable resource."""
@@ -463,9 +490,11 @@ class Discovery:
         self._claims = served
         return dict(served)
 
-    async def _scan_all(self, selectors: Iterable[ResourceSelector]) -> None:
+    async def _scan_all(self, selectors: Iterable[ResourceSelector], others: set[str]) -> None:
         """
         Discover every API group that the selectors could match. Raises `ApiError` if discovery fails for all groups.
+
+        `others` are the groups that are scanned separately.
         """
         groups = {selector.group for selector in selectors if selector.group is not None}
         errors: list[ApiError] = []
@@ -480,7 +509,7 @@ class Discovery:
                 self._warn_once(
                     "groups", f"The list of API groups can't be fetched, so new groups are not discovered: {error}"
                 )
-        self._failed &= groups
+        self._failed &= groups | others
         await self._scan_groups(groups, errors, is_required=True)
 
     async def _scan_groups(

@@ -130,7 +130,8 @@ def _phase(operator: Operator) -> Readiness:
         more = f" and {len(missing) - _MAX_NAMES} more" if len(missing) > _MAX_NAMES else ""
         return Readiness(Phase.LISTING, f"waiting for caches to sync: {', '.join(missing[:_MAX_NAMES])}{more}")
     # While one watch works, so does a part of the operator.
-    if (streams := operator.streams()) and all(stream.is_denied for stream in streams):
+    streams = [stream for stream in operator.streams() if not stream.is_dynamic]
+    if streams and all(stream.is_denied for stream in streams):
         return Readiness(Phase.CUT_OFF, "the API server denies every watch; see the log for the missing permissions")
     if (queue_client := operator._internals.queue_client) is not None and queue_client.error:
         return Readiness(Phase.CUT_OFF, f"the shared queue is unavailable: {queue_client.error}")

@@ -174,7 +174,8 @@ def reconcile(
     - `default_filters`: `False` disables the default filters, so that only your own filters apply to updates.
     - `strategy`: which updates the default filters accept.
     - `owns`: secondary resources with owner references to this one. Their events reconcile the owner. Each is a
-      resource name, a class such as `V1Secret`, or an `opkit.watch(...)`.
+      resource name, a class such as `V1Secret`, or an `opkit.watch(...)`. `"*"` stands for any other kind that
+      `cluster.sync` writes.
     - `cross_namespace`: whether `cluster.sync` may write children in other namespaces, and cluster-scoped ones. A
       finalizer deletes them with their owner. An object there that opkit did not create is never changed.
     - `retry`: the retry policy for failed reconciles.
@@ -307,6 +308,9 @@ def references(
 
     The function takes the primary object's `body` or `spec`, and must depend on nothing else. It returns a name (in the
     primary object's namespace), a `(namespace, name)` pair, an `opkit.select(...)`, an iterable of these, or `None`.
+
+    With `"*"` as the resource, it returns object references of any kind: mappings or models with `apiVersion`, `kind`,
+    `name` and optionally `namespace`.
 
     - `of`: the primary resource, or a resource that it refers to. The references then form a chain.
     - `protect`: whether a finalizer keeps each named object from being deleted while any object refers to it. The

@@ -19,6 +19,7 @@ from opkit._cli.manifests.rules import (
     plural_warnings,
     rules_for,
     scope_warnings,
+    wildcard_notes,
 )
 from opkit._cli.manifests.usage import Usage
 from opkit._cli.output import write_lines
@@ -67,6 +68,7 @@ class Generation:
             write_lines(from_record.notes(recorded))
             # As comments, because a script may mix this stream with the manifests.
             write_lines(f"# {note}" for note in self._owner_reference_notes(rules))
+            write_lines(f"# {note}" for note in wildcard_notes(self.plan))
             write_lines(scope_warnings(self.kinds, self.installation))
             write_lines(kopf_needs.notes(self.plan, self.kinds, self.installation, is_observed=self.usage is not None))
             write_lines(escalation.notes(self.plan, self.kinds, rules, recorded))

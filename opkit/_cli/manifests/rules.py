@@ -132,6 +132,18 @@ def plural_warnings(kinds: Kinds) -> Iterator[str]:
             )
 
 
+def wildcard_notes(plan: Plan) -> Iterator[str]:
+    """Yield a note for each `"*"`, which adds no rule for the kinds that it stands for."""
+    for resource in plan.resources:
+        uses = [(one.reconcile, "owns", {*_READ, *_OWNED}) for one in resource.controllers if one.owned_any]
+        uses += [(one.function, "refers to", set(_READ)) for one in resource.any_references]
+        for handler, relation, verbs in uses:
+            yield (
+                f'{handler.name}() {relation} "*", which grants no permission on those kinds; add '
+                f"{rbac_call('', 'RESOURCE', verbs)} for each, or bind another role to the operator's service account"
+            )
+
+
 def scope_warnings(kinds: Kinds, installation: Installation) -> Iterator[str]:
     """
     Yield a warning for each unknown resource that got a Role, not a ClusterRole, on the guess that it is namespaced.
@@ -178,6 +190,8 @@ class _ResourceRules:
         for kind in self._named([resource.resource], resource.controllers[0].reconcile):
             crosses = any(controller.cross_namespace for controller in resource.controllers)
             self._add_primary(kind, has_finalizers=bool(resource.finalizers) or crosses)
+            if any(controller.owned_any for controller in resource.controllers):
+                self._rules.allow(kind, ("patch",))  # for the record of kinds
             if resource.external_handlers:
                 # Needed even if no test creates anything.
                 self._rules.allow(kind, ("patch",))

@@ -29,6 +29,8 @@ EXTERNAL_PREFIX = "opkit/external-"
 """The record of an external resource."""
 OWNS_PREFIX = "opkit/owns-"
 """The object's own UID, with which an administrator gives it the right to delete its external resource."""
+KINDS_PREFIX = "opkit/kinds-"
+"""The kinds of an object's children, with `owns="*"`."""
 CLEANUPS_ANNOTATION = "opkit/cleanups"
 """The cleanups that have succeeded while kopf's finalizer holds an object."""
 USED_FROM_ANNOTATION = "opkit/used-from"
@@ -107,6 +109,7 @@ MARKS = (
     Mark("annotations", DIGEST_ANNOTATION, InManifest.NEVER, is_compared=False),
     Mark("annotations", EXTERNAL_PREFIX, is_compared=False),
     Mark("annotations", OWNS_PREFIX),
+    Mark("annotations", KINDS_PREFIX, is_compared=False),  # may still name a dropped kind
     Mark("annotations", CLEANUPS_ANNOTATION),
     Mark("annotations", USED_FROM_ANNOTATION, InManifest.NEVER, is_compared=False),  # depends on past referrers
     Mark("annotations", HOLDER_ANNOTATION),

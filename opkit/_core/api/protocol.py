@@ -11,7 +11,7 @@ import contextlib
 import contextvars
 import dataclasses
 import enum
-from collections.abc import AsyncGenerator, Iterable, Iterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Literal, Protocol
 
 from opkit._core.api.body import Raw
@@ -129,6 +129,10 @@ class Topology:
     """The API resource that each resource name in the handlers' decorators resolves to."""
     unresolved: Mapping[ResourceSelector, str] = dataclasses.field(default_factory=dict)
     """The resource names that can't be watched although their objects may exist, each with the reason."""
+    answered: frozenset[object] = frozenset()
+    """The keys of the `Lookups` that are reflected here."""
+    failed_groups: frozenset[str] = frozenset()
+    """The API groups of those lookups whose discovery has failed."""
 
     @classmethod
     def of(
@@ -136,8 +140,11 @@ class Topology:
         claims: Mapping[ResourceSelector, Resource],
         namespaces: Iterable[str | None],
         unresolved: Mapping[ResourceSelector, str] | None = None,
+        answered: Iterable[object] = (),
+        failed_groups: Iterable[str] = (),
     ) -> Topology:
-        return cls(frozenset(claims.values()), frozenset(namespaces), claims, unresolved or {})
+        resources, reasons = frozenset(claims.values()), unresolved or {}
+        return cls(resources, frozenset(namespaces), claims, reasons, frozenset(answered), frozenset(failed_groups))
 
     def resource_for(self, selector: ResourceSelector) -> Resource | None:
         """Return the resource that a selector resolves to, or `None`."""
@@ -154,7 +161,39 @@ class Topology:
 
     def _shape(self) -> tuple[object, ...]:
         claims = {selector: resource.shape for selector, resource in self.claims.items()}
-        return frozenset(resource.shape for resource in self.resources), self.namespaces, claims, self.unresolved
+        resources = frozenset(resource.shape for resource in self.resources)
+        return resources, self.namespaces, claims, self.unresolved, self.answered
+
+
+class Lookups:
+    """Hold the resource names that are known only at run time, each with its API group, for `ClusterApi.topology`."""
+
+    def __init__(self) -> None:
+        self.selectors: dict[object, ResourceSelector] = {}
+        self._listeners: list[Callable[[], None]] = []
+
+    def add(self, key: object, selector: ResourceSelector) -> None:
+        """Ask for a resource. Each key gets an answer, even if another has the same selector."""
+        self.selectors[key] = selector
+        self._notify()
+
+    def remove(self, key: object) -> None:
+        """Undo `add`."""
+        del self.selectors[key]
+        self._notify()
+
+    @contextlib.contextmanager
+    def notifying(self, listener: Callable[[], None]) -> Iterator[None]:
+        """Call a function after each change, for the duration of the block."""
+        self._listeners.append(listener)
+        try:
+            yield
+        finally:
+            self._listeners.remove(listener)
+
+    def _notify(self) -> None:
+        for listener in self._listeners:
+            listener()
 
 
 class ClusterApi(Protocol):
@@ -276,6 +315,10 @@ class ClusterApi(Protocol):
         """
 
     def topology(
-        self, selectors: frozenset[ResourceSelector], namespaces: frozenset[str], clusterwide: bool
+        self,
+        selectors: frozenset[ResourceSelector],
+        namespaces: frozenset[str],
+        clusterwide: bool,
+        lookups: Lookups | None = None,
     ) -> AsyncGenerator[Topology, None]:
         """Yield the available resources and matching namespaces, initially and after each change. Never ends."""

@@ -275,7 +275,10 @@ def _check_syntax(selector: ResourceSelector) -> None:
             f"{name!r} is a subresource, which is not supported here: name the resource, {name.partition('/')[0]!r}"
         )
     if "*" in (name, group, version):
-        raise TypeError("the wildcard '*' is not supported: name each resource, as in \"webapps.v1.example.com\"")
+        raise TypeError(
+            "the wildcard '*' is not supported: name each resource, as in \"webapps.v1.example.com\". Only owns= and "
+            '@opkit.references accept a plain "*"'
+        )
     if _VERSION.fullmatch(name):
         raise TypeError(f"{name!r} is a version, not a resource: name its plural, singular or kind")
     if not _NAME.fullmatch(name):

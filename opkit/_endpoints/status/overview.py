@@ -156,6 +156,7 @@ def _streams(operator: Operator) -> list[dict[str, Any]]:
             "silent": now - stream.last_sign > timeout,
             "failures": stream.failures,
             "problem": shortened(stream.problem) if stream.problem is not None else None,
+            "dynamic": stream.is_dynamic,
         }
         for stream in operator.streams()
     ]

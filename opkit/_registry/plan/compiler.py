@@ -47,6 +47,7 @@ from opkit._registry.plan.defaults import compile_defaults
 from opkit._registry.plan.functions import compile_handler
 from opkit._registry.plan.group import ResourceGroup
 from opkit._registry.plan.parts import (
+    ANY_KIND,
     AdmissionWebhook,
     ControllerPlan,
     Handler,
@@ -270,7 +271,10 @@ class _Compiler:
         for declaration in (one for one in self._declarations if not isinstance(one, _APART)):
             primary = self._primary(declaration)
             is_indirect = primary is not None and not any(one.resource.may_equal(primary) for one in self._groups)
-            if isinstance(declaration, ReferenceDeclaration) and primary is not None and is_indirect:
+            if is_indirect and primary is not None and self._named.get(id(declaration)) == ANY_KIND:
+                why = '; "*" can\'t continue a chain of references'
+                self.problems.add(declaration.place, self._no_handler(primary, declaration, why))
+            elif isinstance(declaration, ReferenceDeclaration) and primary is not None and is_indirect:
                 indirect.append((declaration, primary))
             else:
                 self._place(declaration, primary)
@@ -340,7 +344,8 @@ class _Compiler:
                     declaration, (ReconcileDeclaration, SecondaryDeclaration, ReferenceDeclaration)
                 )
                 words = resources.without_watch(declaration.resource) if takes_watch else declaration.resource
-                named = self.problems.attempt(declaration.place, resources.named, words)
+                is_any = isinstance(declaration, ReferenceDeclaration) and resources.is_any(words)
+                named = ANY_KIND if is_any else self.problems.attempt(declaration.place, resources.named, words)
                 if named is not None:
                     self._named[id(declaration)] = named
 

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable
 from typing import Any
 
 from opkit._core.api.health import READY
+from opkit._core.api.marks import GROUP_LABEL
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.api.selector import FieldSelector, LabelSelector
 from opkit._core.api.watch import EVERYTHING, WatchOptions
@@ -34,6 +35,7 @@ from opkit._registry.plan.functions import (
 from opkit._registry.plan.metadata_only import metadata_only_problems
 from opkit._registry.plan.parts import (
     ANCHORS,
+    ANY_KIND,
     ControllerPlan,
     Filters,
     Finalizer,
@@ -42,6 +44,7 @@ from opkit._registry.plan.parts import (
     Reference,
     ResourcePlan,
     Secondary,
+    Watched,
 )
 from opkit._registry.plan.problems import Problems
 from opkit._registry.plan.typed_filters import typed_function
@@ -101,13 +104,15 @@ class ResourceGroup:
         )
         self._find_duplicates(controllers)
         self._check_health(controllers)
+        references = [self._reference(resource, one) for resource, one in self.references]
         plan = ResourcePlan(
             resource=self.resource,
             controllers=controllers,
             finalizers=self._finalizers(),
             secondaries=tuple(self._secondary(resource, one) for resource, one in self.secondaries),
             polls=tuple(self._poll(one) for one in self.polls),
-            references=tuple(self._reference(resource, one) for resource, one in self.references),
+            references=tuple(one for one in references if one.resource != ANY_KIND),
+            any_references=tuple(one for one in references if one.resource == ANY_KIND),
         )
         for controller, declaration in zip(controllers, self.reconciles, strict=True):
             for problem in metadata_only_problems(controller, plan) if controller.metadata_only else ():
@@ -199,6 +204,7 @@ class ResourceGroup:
             checked["throttle_key"] = typed_function(checked["throttle_key"], chooser)
         if checked["health"]:
             checked["error_condition"] = checked["error_condition"] or READY
+        named = tuple(one for one in owned or () if one.resource != ANY_KIND)
         return ControllerPlan(
             name=name,
             resource=self.resource,
@@ -208,7 +214,8 @@ class ResourceGroup:
             delete=delete,
             filters=compile_filters(declaration, filters, self.problems),
             when=compile_when(declaration, self.problems),
-            owned=(*owned, ANCHORS) if owned and checked["cross_namespace"] else owned or (),
+            owned=(*named, ANCHORS) if owned and checked["cross_namespace"] else named,
+            owned_any=next((_only_synced(one) for one in owned or () if one.resource == ANY_KIND), None),
             metadata_only=watch.metadata_only,
             **checked,
         )
@@ -299,7 +306,10 @@ class ResourceGroup:
         selects_namespaces = self.problems.attempt(
             declaration.place, options.flag, declaration.namespace_selectors, "namespace_selectors"
         )
-        if protect and selects_namespaces:
+        if resource == ANY_KIND and (protect or selects_namespaces):
+            option = "protect" if protect else "namespace_selectors"
+            self.problems.add(declaration.place, f'{option}=True can\'t be combined with "*"; name the resource')
+        elif protect and selects_namespaces:
             self.problems.add(
                 declaration.place,
                 "protect=True can't be combined with namespace_selectors=True, because only named objects can be "
@@ -331,6 +341,11 @@ class ResourceGroup:
             each=each,
             handler=compile_handler(declaration, role, self.problems),
         )
+
+
+def _only_synced(owned: Watched) -> Watched:
+    """Limit a watch to the children that `cluster.sync` has written."""
+    return dataclasses.replace(owned, watch=owned.watch._replace(label_selector=GROUP_LABEL))
 
 
 def _both(parse: Callable[[str], object], first: str | None, second: str | None) -> str | None:

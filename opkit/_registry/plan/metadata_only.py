@@ -32,7 +32,7 @@ def _needs_of_content(controller: ControllerPlan, resource: ResourcePlan) -> Ite
             yield f"{other.name} has external_fields="
     yield from (f"{handler.name}() takes 'external'" for handler in resource.external_handlers)
     handlers = [controller.reconcile, controller.on_invalid, controller.delete]
-    handlers += [reference.function for reference in resource.references]
+    handlers += [reference.function for reference in (*resource.references, *resource.any_references)]
     handlers += [poll.handler for poll in resource.polls]
     for handler in filter(None, handlers):
         yield from (f"{handler.name}() takes {name!r}" for name in _content_parameters(handler))
@@ -53,7 +53,8 @@ def _content_parameters(handler: Handler) -> list[str]:
 def _shared_functions(resource: ResourcePlan) -> Iterator[str]:
     """Yield the functions that get their object from the cache of any controller."""
     yield from (f"when= of {finalizer.name}" for finalizer in resource.finalizers if finalizer.when is not None)
-    yield from (f"{reference.function.name}()" for reference in resource.references if _takes_body(reference.function))
+    references = (*resource.references, *resource.any_references)
+    yield from (f"{reference.function.name}()" for reference in references if _takes_body(reference.function))
 
 
 def _takes_body(handler: Handler) -> bool:

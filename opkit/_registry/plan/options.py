@@ -16,8 +16,8 @@ from opkit._core.reconcile.results import seconds
 from opkit._core.reconcile.retry import Retry
 from opkit._registry.declarations.declarations import FROM_SETTINGS, FromSettings
 from opkit._registry.declarations.signature import is_async, takes_one_argument
-from opkit._registry.plan.parts import Filters, Watched
-from opkit._registry.plan.resources import named, watch_in, without_watch
+from opkit._registry.plan.parts import ANY_KIND, Filters, Watched
+from opkit._registry.plan.resources import is_any, named, watch_in, without_watch
 from opkit._registry.predicates.expressions import Filter, FilterKind, FunctionFilter, function_name
 
 _DOMAIN = bounded(DOMAIN, 253)
@@ -94,6 +94,10 @@ def watch(words: Any) -> WatchOptions:
     """Validate the options of the `opkit.watch(...)` that names a resource. A plain name has none."""
     if (given := watch_in(words)) is None:
         return EVERYTHING
+    if is_any(given.resource) and (given.label_selector or given.field_selector):
+        raise ValueError(
+            f'{given} can\'t have a selector, because "*" stands for any kind; name the kinds, or remove it'
+        )
     return WatchOptions(
         selector(given.label_selector, f"{given}: label_selector", LabelSelector.parse),
         selector(given.field_selector, f"{given}: field_selector", FieldSelector.parse),
@@ -107,11 +111,15 @@ def watched(value: Any, what: str, filters_of: Callable[[Any], Filters]) -> tupl
         value = (value,)
     if not isinstance(value, Iterable):
         raise TypeError(f'{what} must be a list of resources, as in ["pods", "deployments.apps"], not {value!r}')
-    found = tuple(
-        Watched(resource(without_watch(item), f"a resource in {what}"), watch(item), filters_of(item)) for item in value
-    )
     # Watch a resource only once, even if it is listed twice.
-    return tuple(dict.fromkeys(found))
+    found = tuple(dict.fromkeys(Watched(_owned(item, what), watch(item), filters_of(item)) for item in value))
+    if sum(one.resource == ANY_KIND for one in found) > 1:
+        raise ValueError(f'{what} has "*" twice, with different options; keep one')
+    return found
+
+
+def _owned(item: Any, what: str) -> ResourceSelector:
+    return ANY_KIND if is_any(without_watch(item)) else resource(without_watch(item), f"a resource in {what}")
 
 
 def event_filter(value: Any, kind: FilterKind, what: str) -> Filter | None:

@@ -99,6 +99,9 @@ class Watched:
         return f"{self.resource} ({self.watch})" if self.watch != EVERYTHING else str(self.resource)
 
 
+ANY_KIND = ResourceSelector("*")
+"""The kinds that are known only at run time."""
+
 ANCHORS = Watched(
     ResourceSelector("controllerrevisions", group="apps", version="v1"), WatchOptions(ANCHOR_LABEL, None, True)
 )
@@ -132,6 +135,8 @@ class ControllerPlan:
     """The `when=` condition that an object must meet to be reconciled, checked before every reconcile."""
     owned: tuple[Watched, ...] = ()
     """The watches that the option `owns` declares."""
+    owned_any: Watched | None = None
+    """The options and filters for the other kinds of children, if `owns` has `"*"`."""
     cross_namespace: bool = False
     strategy: ReconcileStrategy | None = None
     retry: Retry | None = None
@@ -217,6 +222,8 @@ class ResourcePlan:
     secondaries: tuple[Secondary, ...] = ()
     polls: tuple[Poll, ...] = ()
     references: tuple[Reference, ...] = ()
+    any_references: tuple[Reference, ...] = ()
+    """The references to `"*"`, which are not among `references`."""
     chained: tuple[Reference, ...] = ()
     """The references of the referenced resources, each after the one that it continues."""
 

@@ -67,7 +67,7 @@ def _resource_lines(resource: ResourcePlan) -> Iterator[str]:
     for secondary in resource.secondaries:
         yield f"secondary {Watched(secondary.resource, secondary.watch)}: {_handler(secondary.mapper)}"
         yield from _indented(_filter_lines(secondary.filters))
-    for reference in (*resource.references, *resource.chained):
+    for reference in _references(resource):
         how = (f" through {reference.of}" if reference.via else "") + (", protected" if reference.protect else "")
         how += ", with namespace selectors" if reference.namespace_selectors else ""
         yield f"references {Watched(reference.resource, reference.watch)}{how}: {_handler(reference.function)}"
@@ -75,6 +75,10 @@ def _resource_lines(resource: ResourcePlan) -> Iterator[str]:
     for poll in resource.polls:
         each = ", each object" if poll.each else ""
         yield f"poll every {_time(poll.interval)}{each}: {_handler(poll.handler)}"
+
+
+def _references(resource: ResourcePlan) -> tuple[Reference, ...]:
+    return (*resource.references, *resource.any_references, *resource.chained)
 
 
 def _controller_lines(controller: ControllerPlan) -> Iterator[str]:
@@ -95,6 +99,12 @@ def _controller_lines(controller: ControllerPlan) -> Iterator[str]:
             case "owned" if value:
                 yield _row("owns", _option(value))
                 yield from (f"{line}, for {owned}" for owned in value for line in _filter_lines(owned.filters))
+            case "owned_any" if value:
+                yield _row(
+                    "owns",
+                    "any kind that cluster.sync() writes" + ("; metadata only" if value.watch.metadata_only else ""),
+                )
+                yield from (f"{line}, for *" for line in _filter_lines(value.filters))
             case "error_condition" if value:
                 yield _row("errors", f"set the condition {value} to False")
             case "health" if value:
@@ -219,6 +229,8 @@ def _summary(plan: Parts) -> str:
         f"{_count(each, 'watch', 'watches')} (cluster-wide or in each namespace)",
     ]
     own = ", ".join(counts) + (f"; {shared} if watches are shared" if shared != each else "")
+    if any(one.any_references or any(each.owned_any for each in one.controllers) for one in plan.resources):
+        own += ', and one for each kind that "*" stands for'
     others = {"webhook": len(plan.webhooks) + len(plan.conversions), "kopf handler": len(plan.kopf_handlers)}
     found = [_count(number, what) for what, number in others.items() if number]
     return "; ".join([own, *found] if plan.resources or not found else found)
@@ -247,7 +259,7 @@ def as_dict(plan: Parts) -> dict[str, Any]:
                 "controllers": [_controller_dict(one) for one in resource.controllers],
                 "finalizers": [_finalizer_dict(one) for one in resource.finalizers],
                 "secondaries": [_secondary_dict(one) for one in resource.secondaries],
-                "references": [_reference_dict(one) for one in (*resource.references, *resource.chained)],
+                "references": [_reference_dict(one) for one in _references(resource)],
                 "polls": [_poll_dict(one) for one in resource.polls],
             }
             for resource in plan.resources
@@ -291,7 +303,8 @@ def _controller_dict(controller: ControllerPlan) -> dict[str, Any]:
             value = None if value is FROM_SETTINGS else value or "off"
         options[field.name] = _plain(value)
     del options["resource"], options["owned"]  # the enclosing objects have the resource and the watches
-    return {**options, "owns": _plain(controller.owns)}
+    wildcard = ("*",) if options.pop("owned_any") else ()
+    return {**options, "owns": _plain((*controller.owns, *wildcard))}
 
 
 def _plain(value: Any) -> Any:

@@ -32,6 +32,11 @@ def named(words: Any) -> ResourceSelector:
     return selector
 
 
+def is_any(words: Any) -> bool:
+    """Return whether the arguments that name a resource are `"*"`."""
+    return words in ("*", ("*",))
+
+
 def without_watch(words: Any) -> Any:
     """Return the arguments that name a resource, which may be wrapped in an `opkit.watch(...)`."""
     found = watch_in(words)

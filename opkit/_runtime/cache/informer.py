@@ -32,9 +32,6 @@ class DependentsListener(Protocol):
     def crosses_namespaces(self) -> bool:
         """Return whether the secondary objects may name their owner in a label instead of an owner reference."""
 
-    def adopt(self) -> None:
-        """Process the secondary objects that are already cached as if they had just been added."""
-
     def on_change(self, change: Change) -> None:
         """Index a change of a secondary object, and queue reconciles of its primary objects."""
 
@@ -62,6 +59,8 @@ class Informer:
         self.options = options
         self.store = store
         self.progress = WatchProgress()
+        self.is_dynamic = False
+        """Whether only a `"*"` needs this cache."""
         self.event_handlers: list[PrimaryListener] = []
         """The listeners for which the cached objects are primary objects."""
         self.dependents: list[DependentsListener] = []
@@ -75,11 +74,6 @@ class Informer:
         self._now = now
         self._listed: dict[str | None, float] = {}
         """By namespace (`None` for the whole cluster): when the last list ended, or `-inf` during the first."""
-
-    def add_dependents(self, dependents: DependentsListener) -> None:
-        """Register a listener that receives the cache's changes as those of a secondary resource."""
-        self.dependents.append(dependents)
-        dependents.adopt()
 
     def add_index(self, update: Callable[[str], None]) -> None:
         """Register a function that indexes an object by UID, and call it for the objects that are already cached."""

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import Any, Protocol
 
 from opkit._core.api.protocol import Batch, Mark
+from opkit.errors import ApiError
 
 Scope = str | None
 """The namespace of a watch, or `None` for a cluster-wide one."""
@@ -55,6 +56,10 @@ class WatchProgress:
         self.listeners: list[ProgressListener] = []
         self.health_checks: dict[Scope, Callable[[], bool]] = {}
         """The functions that return whether each watch is working."""
+        self.errors: dict[Scope, ApiError | None] = {}
+        """The current error of each watch, with advice."""
+        self.on_change: list[Callable[[], None]] = []
+        """The functions to call after a watch has listed, failed or recovered."""
 
     def scope_of(self, namespace: str | None) -> Scope:
         """
@@ -78,6 +83,7 @@ class WatchProgress:
             self.synced.discard(scope)
             self.denied.discard(scope)
             self.health_checks.pop(scope, None)
+            self.errors.pop(scope, None)
             self._reset(scope)
 
     def set_synced(self, scope: Scope, is_synced: bool) -> None:
@@ -99,6 +105,12 @@ class WatchProgress:
             self.denied.add(namespace)
             for listener in self.listeners:
                 listener.on_synced(namespace)
+
+    def set_error(self, scope: Scope, error: ApiError | None) -> None:
+        """Record the error of a watch, if any, as the last part of its new state."""
+        self.errors[scope] = error
+        for listener in self.on_change:
+            listener()
 
     def advance(self, scope: Scope, batch: Batch) -> None:
         """Record the resource version of a batch of events that has been applied to the cache."""

@@ -71,6 +71,8 @@ class WatchStatistics:
     """Whether the server rejects the credentials, or a permission is missing."""
     is_unserved: bool = False
     """Whether the server does not serve the resource, as after its CRD is deleted."""
+    is_dynamic: bool = False
+    """Whether only a `"*"` needs the watch. Any object can cause one, so it does not count for readiness."""
 
 
 class SyncState(NamedTuple):
@@ -99,6 +101,7 @@ def blocking_states(states: Collection[SyncState]) -> set[SyncState]:
 
 def blocking_readiness(watches: Collection[WatchStatistics]) -> list[WatchStatistics]:
     """Return the watches that keep the operator from being ready."""
+    watches = [watch for watch in watches if not watch.is_dynamic]
     blocking = blocking_states(set(map(SyncState.of, watches)))
     return [watch for watch in watches if SyncState.of(watch) in blocking]
 
@@ -120,6 +123,7 @@ class Reflector:
         stats: ResourceCounters | None = None,
         on_progress: Callable[[], None] = lambda: None,
         is_continuation: bool = False,
+        is_dynamic: bool = False,
     ) -> None:
         """
         Create the reflector.
@@ -128,6 +132,7 @@ class Reflector:
         the API server's watch cache, which could return older states of them.
         """
         self.scope = scope
+        self.is_dynamic = is_dynamic
         self._cluster = cluster
         self._clock = clock
         self._settings = settings
@@ -342,6 +347,7 @@ class Reflector:
             shards=self._shards,
             is_denied=self._reported in (401, 403),
             is_unserved=self._reported == 404,
+            is_dynamic=self.is_dynamic,
         )
 
 

@@ -22,7 +22,7 @@ from opkit._core.api.marks import ANCHOR_LABEL, OWNER_LABEL
 from opkit._core.api.namespace_patterns import matches
 from opkit._core.api.owner_references import reference_to, references_of
 from opkit._core.api.protocol import ClusterApi, optional_request
-from opkit._core.api.resource import Resource
+from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.config.operator_name import dns_label
 from opkit._logging import get_logger
 from opkit._registry.plan.parts import ANCHORS
@@ -33,6 +33,7 @@ from opkit._runtime.children.lifetimes import Lifetime
 from opkit._runtime.children.marks import is_cross_namespace, read_marks
 from opkit._runtime.children.own_finalizers import finalizer_name
 from opkit._runtime.children.parent import Parent
+from opkit._runtime.dynamic.record import recorded_kinds
 from opkit._runtime.writer import finalizer_list
 from opkit._runtime.writer.concurrency import map_concurrently
 from opkit._runtime.writer.writer import Writer
@@ -167,7 +168,7 @@ class CrossNamespaceChildren:
         if is_deleting(live):
             return False
         for resource in await self._owned_resources():
-            if any(map(self._needs_finalizer, await self._list_everywhere(resource))):
+            if any(map(self._needs_finalizer, await self.list_everywhere(resource))):
                 return False
         anchors = await self._executor.server.resolve(ANCHORS.resource)
         name = self._anchor_name(identity(live))
@@ -188,7 +189,7 @@ class CrossNamespaceChildren:
         marks = read_marks(raw, self._author.operator, self._owner)
         return decide_prune(marks, PruneContext(installation=self._author.installation)) is not PruneAction.IGNORE
 
-    async def _list_everywhere(self, resource: Resource) -> Sequence[Raw]:
+    async def list_everywhere(self, resource: Resource) -> Sequence[Raw]:
         """List the children of one kind, also in unwatched namespaces if the role allows that. Raises `ApiError`."""
         list_in = functools.partial(self._executor.writer.list_live, resource, labels=self._label_selector)
         try:
@@ -263,6 +264,7 @@ class CrossNamespaceChildren:
         """Delete the cross-namespace children, or orphan them in an orphan deletion."""
         if not is_deleting(self._owner) or not (self._parent.crosses_namespaces and self._parent.resource.namespaced):
             return  # for example, it has only left a selector
+        await self._warn_without_record()
         failures = Failures(is_enabled=True)
         children, is_complete = await self._list(failures)
         propagation = await self.read_propagation(
@@ -314,16 +316,39 @@ class CrossNamespaceChildren:
         return list(found.values()), is_complete
 
     async def _owned_resources(self) -> list[Resource]:
-        """Return the resources in `owns`, except those whose CRD is not installed."""
+        """Return the resources in `owns` and in the record of kinds, except those whose CRD is not installed."""
         resources: list[Resource] = []
-        for selector in dict.fromkeys(owned.resource for owned in self._parent.owned if owned != ANCHORS):
+        named = [owned.resource for owned in self._parent.owned if owned != ANCHORS]
+        for selector in dict.fromkeys([*named, *self._dynamic_kinds()]):
             try:
-                resources.append(await self._executor.server.resolve(selector))
-            except NotFound:
+                resource = await self._executor.server.resolve(selector)
+                if selector in named or ("list" in resource.verbs and resource not in resources):
+                    resources.append(resource)
+            except ApiError as error:
+                # An upgrade of the cluster can remove a recorded built-in kind.
+                if not isinstance(error, NotFound) and (error.status != 400 or selector in named):
+                    raise
                 # A starting API server omits kinds too, but only a deleted CRD takes the known children with it.
                 known = await self._parent.find(self._label_selector)
                 resources += dict.fromkeys(resource for resource, _ in known if selector.matches_kind(resource))
         return resources
+
+    def _dynamic_kinds(self) -> Iterator[ResourceSelector]:
+        """Yield the recorded kinds, and those whose caches show a child. Raises `ValueError` for too long a record."""
+        for dynamic in self._parent.dynamic:
+            for body in (self._owner, dynamic.newest(self._owner)):
+                yield from recorded_kinds(body, dynamic.record_key)
+            yield from dynamic.kinds_with_children(identity(self._owner))
+
+    async def _warn_without_record(self) -> None:
+        if self._parent.dynamic and not any(self._dynamic_kinds()) and await self.has_cached_anchor():
+            logger.warning(
+                "%s lacks the annotation %s, so any children outside its namespace whose kinds are not named in owns= "
+                "are left behind. You can find them by the label %s.",
+                reference(self._owner),
+                self._parent.dynamic[0].record_key,
+                self._label_selector,
+            )
 
     async def _list_in(self, resource: Resource, namespace: str | None) -> Sequence[Raw] | ApiError:
         try:

@@ -9,6 +9,7 @@ from opkit._core.api.body import Raw
 from opkit._core.api.resource import Resource
 from opkit._registry.plan.parts import Watched
 from opkit._runtime.children.marks import Marks
+from opkit._runtime.dynamic.kinds import DynamicKinds
 from opkit._runtime.writer.own_writes import OwnWrite
 
 
@@ -25,6 +26,8 @@ class Parent:
     is_reconciling: bool
     """Whether the reconcile handler is running, as opposed to a finalizer, a delete handler or `on_invalid`."""
     owned: Sequence[Watched]
+    dynamic: Sequence[DynamicKinds]
+    """The dynamic kinds of each controller with `owns="*"` whose children the handler may write."""
     other_managers: Callable[[], Collection[str]]
     """A function that returns the field managers of this operator's other controllers that reconcile the object."""
     find: Callable[[str], Awaitable[Sequence[tuple[Resource, Raw]]]]

@@ -37,6 +37,7 @@ from opkit._runtime.children.marks import Marks, Relation, is_cross_namespace
 from opkit._runtime.children.ownership import Ownership, has_same_marks
 from opkit._runtime.children.parent import Parent
 from opkit._runtime.children.pruning import Pruner
+from opkit._runtime.children.recorded_kinds import KindRecord
 from opkit._runtime.children.replacement import Replacement
 from opkit._runtime.children.replacement_rules import rejects_content
 from opkit._runtime.children.reports import describe
@@ -60,6 +61,7 @@ class Synced:
         self.groups: set[str] = set()
         self.children: dict[ChildKey, ChildOptions] = {}
         self.retention = Retention()
+        self.kinds: KindRecord | None = None
 
     def has(self, resource: Resource, raw: Raw) -> bool:
         """Return whether an object was listed in any group."""
@@ -90,6 +92,10 @@ class ChildSync:
         self._executor = executor
         self._state = executor.state
         self._synced = synced
+        if parent.dynamic and synced.kinds is None:
+            synced.kinds = KindRecord(parent, parent.dynamic[0], executor)
+        self._kinds = synced.kinds
+        """The owner's record of kinds, with `owns="*"`."""
         self._manifests: list[Listed] = []
         self._reference = owner_reference(parent.raw)
         self._earlier_crds = Definitions()
@@ -117,6 +123,8 @@ class ChildSync:
         children: list[_Child] = []
         try:
             layout = [unpack(body, self._manifests) for body in bodies]
+            if self._kinds is not None:
+                await self._kinds.watch_all(listed.manifest for listed in self._manifests)
             for listed in self._manifests:
                 self._earlier_crds.add(listed.manifest)
                 children.append(self._prepare_cached(listed, label, adopt) or await self._prepare(listed, label, adopt))
@@ -252,6 +260,8 @@ class ChildSync:
             listed = Definitions()
             for entry in self._manifests:
                 listed.add(entry.manifest)
+            if error.status == 404 and self._kinds is not None:
+                self._kinds.note_missing(manifest)
             if error.status not in (400, 404) or listed.of(manifest) is None:
                 raise
         else:
@@ -262,6 +272,8 @@ class ChildSync:
     def _check_watched(self, child: _Child) -> None:
         """Raise `ValueError` unless a watch in `owns=` covers a child. Without one, it could never be pruned."""
         resource, unmatched = child.resource, None
+        if self._kinds is not None and self._kinds.is_dynamic(resource):
+            return
         for one in self._parent.owned:
             if one.resource.matches_kind(resource):
                 # An existing create-only child keeps its own labels, so those of the manifest prove nothing.
@@ -340,11 +352,18 @@ class ChildSync:
                 if child.ownership.options.is_cross_namespace:
                     outside.append(child)
                     CrossNamespaceChildren(self._parent, self._executor).check_watched(child.manifest)
+                if self._kinds is not None and self._earlier_crds.of(child.manifest) is None:
+                    self._kinds.check(child.resource, child.manifest)
                 if child.known_marks is not None:
                     await self._check_stored(child, child.known_marks)
             except ApiError as error:
                 failures.add(child.manifest, error)
         self._reserve(group, children)
+        if self._kinds is not None:
+            ready = [
+                one for one in children if not (failures.blocks(one.manifest) or self._earlier_crds.of(one.manifest))
+            ]
+            self._has_waited |= await self._kinds.add(child.resource for child in ready)
         if outside:
             await self._prepare_owner(outside)
         stored = []
@@ -388,6 +407,10 @@ class ChildSync:
                 stack.enter_context(CrossNamespaceChildren(self._parent, self._executor).track_write())
             if self._earlier_crds.of(child.manifest) is not None:
                 child.resource = await self._executor.targets.resolve_kind(child.manifest)
+                if self._kinds is not None:
+                    await self._kinds.watch([child.resource])
+                    self._kinds.check(child.resource, child.manifest)
+                    await self._kinds.add([child.resource])
             if child.ownership.options.is_create_only:
                 return await self._create_once(child)
             if listed := child.listed_finalizers:

@@ -36,7 +36,7 @@ from opkit._runtime.scheduling.min_interval import MinInterval
 from opkit._runtime.scheduling.throttle import Throttle
 from opkit._workqueue.coordinator import Coordinator
 from opkit._workqueue.requests import Request
-from opkit.errors import ApiError, InvalidObject, Throttled, describe
+from opkit.errors import ApiError, InvalidObject, NotSynced, PermanentError, Throttled, describe
 
 
 class HandlerCalls:
@@ -98,9 +98,19 @@ class HandlerCalls:
                     await self._protections.protect(raw)
             except ApiError as error:
                 return failed_request("protecting the referenced objects", error)
-            return await call(handler, self._make_run(raw, request, collector_wait=collector_wait), request.key)
+            report = await call(handler, self._make_run(raw, request, collector_wait=collector_wait), request.key)
+            if self._secondaries.dynamic is not None and not is_deleting(raw):
+                await self._finish_dynamic_kinds(raw, report)
+            return report
         finally:
             self._secondaries.release(raw, handler)
+
+    async def _finish_dynamic_kinds(self, raw: Raw, report: Report) -> None:
+        if report.outcome is Outcome.SUCCESS and not report.validation_error:
+            try:
+                await self._secondaries.finish(raw)
+            except (ApiError, NotSynced, PermanentError, LookupError, ValueError) as error:
+                report.fail(describe_failure(error, raw), error)
 
     def _visible(self, raw: Raw) -> Raw:
         """Return the part of an object that the controller watches, even if this body is from an API response."""

@@ -6,6 +6,7 @@ import dataclasses
 
 from opkit._runtime.cache.store import Store
 from opkit._runtime.controller.reporter import Reporter
+from opkit._runtime.dynamic.kinds import DynamicKinds
 from opkit._runtime.scheduling.min_interval import MinInterval
 from opkit._workqueue.coordinator import Serve
 from opkit._workqueue.requests import Request
@@ -18,14 +19,17 @@ class Delays:
     run: Serve
     store: Store
     reporter: Reporter
-    min_interval: MinInterval
+    min_interval: MinInterval | None
+    dynamic: DynamicKinds | None
 
     async def serve(self, request: Request) -> Request | None:
         """Reconcile an object, or return its request with a later due time."""
         if (raw := self.store.get(request.key)) is None:
             return await self.run(request)
-        if (due := self.min_interval.end_of_wait(raw)) is not None:
+        if self.min_interval is not None and (due := self.min_interval.end_of_wait(raw)) is not None:
             return self._delayed(request, due, f"min_interval is {self.min_interval.seconds:g} s")
+        if self.dynamic is not None and (due := await self.dynamic.end_of_wait(raw)) is not None:
+            return self._delayed(request, due, "a kind that the object needs is still being listed")
         return await self.run(request)
 
     def _delayed(self, request: Request, due: float, why: str) -> Request:

@@ -11,19 +11,22 @@ from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from opkit._core.api.body import Raw, identity
-from opkit._core.api.protocol import ClusterApi
+from opkit._core.api.protocol import ClusterApi, Lookups
+from opkit._core.api.resource import TrackedResource
 from opkit._core.config.defaults import DefaultsInEffect
 from opkit._core.config.settings import Settings
 from opkit._core.config.switches import Switches
 from opkit._core.counters import Counters
 from opkit._core.timing.clock import Clock
 from opkit._leaderelection.leader_state import LeaderState
+from opkit._logging import get_logger
+from opkit._registry.plan.parts import Handler
 from opkit._runtime.cache.bodies import Budget
 from opkit._runtime.cache.store import new_budget
 from opkit._runtime.children.state import ChildrenState
 from opkit._runtime.external.state import ExternalState
 from opkit._runtime.handlers.invoker import Invoker, in_loop_thread, wait_for
-from opkit._runtime.handlers.run import current_run
+from opkit._runtime.handlers.run import ObjectSource, current_run
 from opkit._runtime.handlers.values import Memo
 from opkit._runtime.observers.observer import Observer, Write
 from opkit._runtime.recorder.recorder import EventRecorder
@@ -35,6 +38,8 @@ if TYPE_CHECKING:
     from opkit._runtime.cache.store import WrittenBy
     from opkit._runtime.kopf.host import KopfHost
     from opkit._sharedqueue.queue_client import QueueClient
+
+logger = get_logger("opkit.objects")
 
 T = TypeVar("T")
 
@@ -67,6 +72,8 @@ class Runtime:
     defaults: DefaultsInEffect = dataclasses.field(default_factory=DefaultsInEffect)
     cache_budget: Budget = dataclasses.field(default_factory=new_budget)
     switches: Switches = dataclasses.field(default_factory=Switches)
+    lookups: Lookups = dataclasses.field(default_factory=Lookups)
+    """The dynamic kinds of all controllers, which API discovery follows."""
     external: ExternalState = dataclasses.field(init=False)
     _client_writes: collections.deque[tuple[ClientWrite, WrittenBy | None]] = dataclasses.field(
         default_factory=collections.deque
@@ -122,6 +129,11 @@ class Runtime:
         from opkit._registry.predicates.kopf_state import KopfState
 
         return KopfState(self.settings.kopf.persistence)
+
+    def call_relation(self, handler: Handler, resource: TrackedResource, raw: Raw) -> Any:
+        """Call a mapper or a references function for an object."""
+        source = ObjectSource(raw, resource.current, logger=logger, memo=self.memo, settings=self.settings)
+        return self.invoker.call_now(handler, source)
 
     def in_loop(self, function: Callable[..., T], *args: Any) -> T:
         """Call a function in the event loop's thread and return its result. In another thread, this blocks."""

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Collection, Iterable, Sequence
-from typing import Any, NamedTuple, Protocol, cast
+from typing import Any, NamedTuple, cast
 
 import msgspec
 
@@ -29,9 +29,12 @@ from opkit._registry.plan.parts import ControllerPlan, Handler, Watched
 from opkit._runtime.apply.no_op_applies import OwnedCache
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.cache.store import Store, WrittenBy
+from opkit._runtime.dynamic.kinds import DynamicKinds
+from opkit._runtime.handlers.dynamic_reads import SpellingCheck, check_read, check_references
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.handlers.values import Secondary
 from opkit._runtime.observers.observer import Write
+from opkit._runtime.resource.object_reader import ObjectReader
 from opkit._runtime.scheduling.follow_ups import FollowUps
 from opkit._runtime.scheduling.missing_kinds import MissingKinds
 from opkit._runtime.scheduling.scheduler import Scheduler
@@ -64,58 +67,6 @@ class Query(NamedTuple):
             return False
 
 
-class ObjectReader(Protocol):
-    """Read the objects of one secondary resource for a handler's `secondary()`. `SecondaryReader` implements this."""
-
-    options: WatchOptions
-    is_owned: bool
-    is_cached: bool
-    source: Handler | None
-
-    @property
-    def resource(self) -> Resource: ...
-
-    @property
-    def via(self) -> ObjectReader | None: ...
-
-    @property
-    def namespace_reader(self) -> ObjectReader | None: ...
-
-    def hold(self, primary: Raw) -> None: ...
-
-    def read(self, primary: Raw, namespace: str | None = None, name: str | None = None) -> list[Raw]: ...
-
-    async def children(self, primary: Raw, labels: str, *, is_refreshed: bool, is_reconcile: bool) -> list[Raw]: ...
-
-    def namespaces_of(self, primary: Raw, name: str) -> Collection[str | None]: ...
-
-    def reaches_other_namespaces(self, primary: Raw) -> bool: ...
-
-    def count(self, uid: str) -> int | None: ...
-
-    def is_invalid_referrer(self, primary: Raw) -> bool: ...
-
-    def referenced(self, primary: Raw) -> Collection[tuple[str | None, str]]: ...
-
-    def omission(self, primary: Raw) -> NotSynced | None: ...
-
-    def includes(self, raw: Raw, primary: Raw) -> bool: ...
-
-    def is_related(self, raw: Raw) -> bool: ...
-
-    def needs_refresh(self, primary: Raw) -> bool: ...
-
-    async def refresh(self, primary: Raw) -> None: ...
-
-    def release(self, uid: str) -> None: ...
-
-    def forget(self, uid: str) -> None: ...
-
-    def invalidate(self) -> None: ...
-
-    def on_write(self, write: Write, response: Raw | None, primary: str | None) -> None: ...
-
-
 class Secondaries:
     """Provide the secondary objects of one controller to its handlers."""
 
@@ -127,6 +78,7 @@ class Secondaries:
         scheduler: Scheduler,
         finalizers: Collection[Handler],
         group: list[Secondaries],
+        dynamic: DynamicKinds | None,
         runtime: Runtime,
     ) -> None:
         """
@@ -140,9 +92,10 @@ class Secondaries:
         self._group = group
         group.append(self)
         self._runtime = runtime
+        self.dynamic = dynamic
         handlers = (plan.reconcile, plan.on_invalid, plan.delete)
         readers = {"secondary", "cluster"} if plan.owned else {"secondary"}
-        self.is_used = any(
+        self.is_used = dynamic is not None or any(
             one is not None and (one.takes_all or bool(readers & one.arguments)) for one in (*handlers, *finalizers)
         )
         """Whether any handler can call `secondary()` or `cluster.sync()`, which need to see their own writes."""
@@ -150,6 +103,11 @@ class Secondaries:
         """The resources for which a write outside the watch's selectors has been logged."""
         self._callers: set[Handler] = set()
         self._readers: list[ObjectReader] = []
+        self._named_readers: list[ObjectReader] = []
+        """The readers that apply to every object. Those of a dynamic kind apply only to the objects that need it."""
+        self._unmatched: dict[str, dict[ResourceSelector, None]] = {}
+        """By the UID of each object being handled: the kinds that `secondary()` was asked for, and that it lacks."""
+        self._spelling = SpellingCheck(runtime.cluster)
         self.owned_caches: dict[tuple[str, str], list[OwnedCache]] = {}
         """By group and plural: the caches that can show that an apply would change nothing."""
         self._unserved: dict[ResourceSelector, str | None] = {}
@@ -174,9 +132,18 @@ class Secondaries:
         if self.is_used:
             runtime.writer.listeners.append(self._on_write)
 
-    def attach(self, reader: ObjectReader) -> None:
+    def attach(self, reader: ObjectReader, *, is_dynamic: bool) -> None:
         """Make a secondary resource available to the `secondary()` function of handlers."""
         self._readers.append(reader)
+        if not is_dynamic:
+            self._named_readers.append(reader)
+
+    def detach(self, reader: ObjectReader) -> None:
+        """Undo `attach` for a dynamic kind."""
+        self._readers.remove(reader)
+
+    def _readers_of(self, primary: Raw) -> list[ObjectReader]:
+        return self._named_readers if self.dynamic is None else [*self._named_readers, *self.dynamic.readers(primary)]
 
     def follow(self, declared: Iterable[ResourceSelector], topology: Topology) -> None:
         """Record which of the declared secondary resources the API server does not serve."""
@@ -199,6 +166,8 @@ class Secondaries:
         self._scheduler.stop_waiting(uid)
         self.follow_ups.forget(uid)
         self.missing_kinds.forget(uid)
+        if self.dynamic is not None:
+            self.dynamic.forget(uid)
         for reader in self._readers:
             reader.forget(uid)
 
@@ -209,7 +178,10 @@ class Secondaries:
         """
         problems = self._unrefreshed[identity(primary)] = {}
         for member in self._visible_to(handlers[0]):
-            for reader in member._readers:
+            if (dynamic := member.dynamic) is not None:
+                dynamic.hold(identity(primary), dynamic.kinds_with_children(identity(primary)))
+                await dynamic.wait(dynamic.needs(primary))
+            for reader in member._readers_of(primary):
                 if not reader.is_owned:
                     reader.hold(primary)
                 if reader.needs_refresh(primary):
@@ -223,6 +195,14 @@ class Secondaries:
                 except ApiError as error:
                     problems[reader] = f"can't be listed: {error}"
 
+    async def finish(self, primary: Raw) -> None:
+        """Update the record of kinds after a successful reconcile, and raise an error if a kind can't be watched."""
+        assert self.dynamic is not None
+        if (settle := self.dynamic.after_success.get(identity(primary))) is not None:
+            await settle()
+        check_references(self.dynamic, primary)
+        await self._spelling.check(list(self._unmatched.get(identity(primary), ())))
+
     def release(self, primary: Raw, handler: Handler) -> None:
         """Drop what `prepare` has listed for a handler call."""
         uid = identity(primary)
@@ -230,6 +210,9 @@ class Secondaries:
         self._omissions.pop(uid, None)
         self._local.pop(uid, None)
         for member in self._visible_to(handler):
+            if member.dynamic is not None:
+                member.dynamic.release(uid)
+                self._unmatched.pop(uid, None)
             for reader in member._readers:
                 reader.release(uid)
         if uid not in self._store:
@@ -297,6 +280,10 @@ class Secondaries:
         """Return the watches of the resources whose objects a handler may write with `cluster.sync`."""
         return [one for member in self._visible_to(handler) for one in member._plan.owned]
 
+    def owning_any(self, handler: Handler) -> list[DynamicKinds]:
+        """Return the dynamic kinds of the controllers with `owns="*"` whose children a handler may write."""
+        return [one.dynamic for one in self._visible_to(handler) if one.dynamic is not None and one._plan.owned_any]
+
     def crosses_namespaces(self, handler: Handler) -> bool:
         """Return whether a handler may write children in other namespaces with `cluster.sync`."""
         return any(member._plan.cross_namespace for member in self._visible_to(handler))
@@ -316,7 +303,7 @@ class Secondaries:
         uid, members = identity(primary), self._visible_to(handler)
         is_reconcile = handler is self._plan.reconcile
         found: dict[str, tuple[Resource, Raw]] = {}
-        for reader in [reader for member in members for reader in member._readers if reader.is_owned]:
+        for reader in [reader for member in members for reader in member._readers_of(primary) if reader.is_owned]:
             is_refreshed = uid in self._unrefreshed and reader not in self._unrefreshed[uid]
             try:
                 if self._omissions:
@@ -329,23 +316,33 @@ class Secondaries:
         for member in members:
             if member._unserved and any(map(member._unserved.get, member._plan.owns)):
                 self._retry(uid, is_timed=False)
+            if member._lacks_kinds(primary):
+                self._retry(uid, is_timed=not self._scheduler.runs_here)
         return list(found.values())
+
+    def _lacks_kinds(self, primary: Raw) -> bool:
+        """Return whether an object may have children of a dynamic kind that has not been discovered."""
+        return self.dynamic is not None and any(need.watch.is_uncertain for need in self.dynamic.child_needs(primary))
 
     def count_children(self, primary: Raw) -> int | None:
         """Return a reconciled object's number of children in all watches, or `None` if the caches may lack some."""
         uid = identity(primary)
         total = 0
-        for reader in self._readers:
+        for reader in self._readers_of(primary):
             if (count := reader.count(uid) if reader.is_owned else 0) is None:
                 return None
             total += count
-        return None if self._omissions or any(self._unserved.values()) else total
+        return None if self._omissions or any(self._unserved.values()) or self._lacks_kinds(primary) else total
 
     def referenced(self, primary: Raw, resource: Resource) -> set[tuple[str | None, str]] | None:
         """Return the names of a kind that a primary object refers to. If they are unknown, retry, and return `None`."""
-        readers = [reader for reader in self._readers if reader.resource.kind_key == resource.kind_key]
+        readers = [reader for reader in self._named_readers if reader.resource.kind_key == resource.kind_key]
         try:
-            return {name for reader in readers for name in reader.referenced(primary)}
+            names = {name for reader in readers for name in reader.referenced(primary)}
+            for function in self.dynamic.references.values() if self.dynamic is not None else ():
+                function.check(primary)
+                names.update(function.names_in(primary, resource))
+            return names
         except (NotSynced, PermanentError) as error:
             logger.info("Not pruning the %s of %s yet: %s", resource.kind_name, reference(primary), error)
             self._retry(identity(primary), error, is_timed=isinstance(error, NotSynced))
@@ -422,16 +419,24 @@ class Secondaries:
     def _readers_for(self, resource: Any, primary: Raw, handler: Handler) -> list[ObjectReader]:
         """Return the readers of the resource that a handler names. Raises `LookupError` or `NotSynced`."""
         members = self._visible_to(handler)
-        internal = {reader.namespace_reader for member in members for reader in member._readers}
-        available = [reader for member in members for reader in member._readers if reader not in internal]
+        internal = {reader.namespace_reader for member in members for reader in member._named_readers}
+        available = [reader for member in members for reader in member._readers_of(primary) if reader not in internal]
         reasons = {kind: reason for member in members for kind, reason in member._unserved.items()}
         selector = selector_of(name_parts(resource))
         readers = _selected(available, selector, resource)
         unserved = [kind for kind in reasons if kind.may_equal(selector)]
         if reasons and all(any(kind.matches_kind(reader.resource) for kind in reasons) for reader in readers):
             self.missing_kinds.add(identity(primary), selector)
+        dynamic = [member.dynamic for member in members if member.dynamic is not None]
+        for one in dynamic:
+            check_read(one, primary, selector, is_reconcile=handler is self._plan.reconcile)
         if not readers and not unserved:
-            raise _not_watched(self._plan.name, resource, available, reasons)
+            if not dynamic:
+                raise _not_watched(self._plan.name, resource, available, reasons)
+            for function in (function for one in dynamic for function in one.references.values()):
+                function.check(primary)
+            if identity(primary) in self._unrefreshed:
+                self._unmatched.setdefault(identity(primary), {})[selector] = None
         for kind in unserved:
             if (reason := reasons[kind]) is not None:
                 self._retry(identity(primary), is_timed=False)

@@ -220,6 +220,7 @@ class HandlerTools:
             finalizer_manager=self._selector.finalizer_manager,
             is_reconciling=handler is self._plan.reconcile,
             owned=self._secondaries.owned(handler),
+            dynamic=self._secondaries.owning_any(handler),
             other_managers=functools.partial(self._other_managers, raw),
             find=functools.partial(self._secondaries.children, handler, raw),
             count_children=functools.partial(self._secondaries.count_children, raw),

@@ -2,22 +2,22 @@
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import functools
 from collections.abc import Callable, Iterator
-from typing import Any
+from typing import Any, TypeVar
 
 from opkit._core.api.body import Raw, metadata
 from opkit._core.api.resource import ResourceSelector, TrackedResource
 from opkit._core.api.watch import WatchOptions
 from opkit._core.config.settings import ConflictStrategy, ReconcileStrategy
-from opkit._logging import get_logger
-from opkit._registry.plan.parts import ANCHORS, NAMESPACES, Filters, Handler, Reference, Secondary
+from opkit._registry.plan.parts import ANCHORS, NAMESPACES, Filters, Reference, Secondary
 from opkit._runtime.apply.no_op_applies import OwnedCache
 from opkit._runtime.cache.informer import Informer
 from opkit._runtime.cache.predicates import FilterEvaluator, PredicateChain
 from opkit._runtime.children.keeper import Keeper
-from opkit._runtime.handlers.run import ObjectSource
+from opkit._runtime.dynamic.watch import DynamicWatch
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.manager.modes import Mode
 from opkit._runtime.manager.served_resource import Controller, ServedResource
@@ -26,6 +26,7 @@ from opkit._runtime.protection.object_usage import ObjectUsage
 from opkit._runtime.protection.protected_references import Hop
 from opkit._runtime.protection.protector import Protector, Referrers
 from opkit._runtime.protection.wait_reports import WaitReports
+from opkit._runtime.sources.any_references import KindIndex
 from opkit._runtime.sources.dependents import Dependents
 from opkit._runtime.sources.label_index import LabelIndex
 from opkit._runtime.sources.mapper import Mapper
@@ -36,7 +37,7 @@ from opkit._runtime.sources.relations import PrimaryIndex
 from opkit._runtime.sources.secondary import former_owners, owners
 from opkit._runtime.sources.targets import Target, namespace_targets, targets_in
 
-logger = get_logger("opkit.objects")
+T = TypeVar("T")
 
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
@@ -52,6 +53,14 @@ class Link:
     """The user's function that relates secondary and primary objects, or `None` to follow owner references."""
     namespaces: ServedResource | None = None
     """The resource `namespaces`, if the function may return namespace selectors."""
+    is_dynamic: bool = False
+    undo: contextlib.ExitStack = dataclasses.field(default_factory=contextlib.ExitStack)
+    """The steps that disconnect the link of a dynamic kind."""
+
+    def register(self, listeners: list[T], listener: T) -> None:
+        """Add a component to a list, until the link is disconnected."""
+        listeners.append(listener)
+        self.undo.callback(listeners.remove, listener)
 
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
@@ -81,22 +90,37 @@ class Linker:
         if isinstance(relation, Reference):
             self._connect_reference(link, relation, watch)
             return
-        primary = link.primary.served_as
-        secondary = link.secondary.served_as
-        options = self._options(link)
         if relation is None:
-            plan = link.controller.plan
-            relate = owners(primary, cross_namespace=plan.cross_namespace)
-            former = former_owners(primary, self._runtime.settings.name) if plan.health else None
-            index = PrimaryIndex(secondary, watch.store, relate, also_triggers=former)
-            owner = primary.current.kind_name
-            dependents = Dependents(index, owner=owner, crosses_namespaces=plan.cross_namespace, **options)
-            self._connect_keeper(link, watch)
+            self._connect_children(link, watch)
+            return
+        secondary = link.secondary.served_as
+        call = functools.partial(self._runtime.call_relation, relation.mapper, secondary)
+        mapper = Mapper(call, link.primary.served_as)
+        index = PrimaryIndex(secondary, watch.store, mapper.names)
+        self._attach(link, watch, Dependents(index, is_local=mapper.is_local, **self._options(link)))
+
+    def connect_dynamic(self, link: Link, dynamic: DynamicWatch) -> Informer:
+        """Connect the link of a dynamic kind, and return its informer."""
+        watch = secondary_informer(link.secondary, link.options, is_dynamic=True)
+        dynamic.progress = watch.progress
+        if dynamic.reference is None:
+            dynamic.reader, children = self._connect_children(link, watch)
+            dynamic.count_children = children.count
         else:
-            mapper = Mapper(functools.partial(_call, relation.mapper, secondary, self._runtime), primary)
-            index = PrimaryIndex(secondary, watch.store, mapper.names)
-            dependents = Dependents(index, is_local=mapper.is_local, **options)
-        self._attach(link, watch, dependents)
+            index = KindIndex(link.controller.any_references[dynamic.reference], dynamic.kind, link.secondary.served_as)
+            referenced = Referenced(link.secondary.served_as, watch.store, index)
+            dynamic.reader = self._attach(link, watch, Dependents(referenced, **self._options(link)))
+        return watch
+
+    def _connect_children(self, link: Link, watch: Informer) -> tuple[SecondaryReader, PrimaryIndex]:
+        plan, primary = link.controller.plan, link.primary.served_as
+        relate = owners(primary, cross_namespace=plan.cross_namespace)
+        former = former_owners(primary, self._runtime.settings.name) if plan.health else None
+        index = PrimaryIndex(link.secondary.served_as, watch.store, relate, also_triggers=former)
+        owner = primary.current.kind_name
+        dependents = Dependents(index, owner=owner, crosses_namespaces=plan.cross_namespace, **self._options(link))
+        self._connect_keeper(link, watch)
+        return self._attach(link, watch, dependents), index
 
     def _connect_keeper(self, link: Link, watch: Informer) -> None:
         if not self._mode.has_watches or link.options == ANCHORS.watch:
@@ -112,9 +136,9 @@ class Linker:
             writer=self._runtime.writer,
             state=self._runtime.children,
         )
-        watch.trackers.append(keeper.on_change)
-        link.primary.caches.informers[link.controller.watch].list_listeners.append(keeper.on_owners_listed)
-        link.primary.keepers.append(keeper)
+        link.register(watch.trackers, keeper.on_change)
+        link.register(link.primary.caches.informers[link.controller.watch].list_listeners, keeper.on_owners_listed)
+        link.register(link.primary.keepers, keeper)
         keeper.check_all()
 
     def _connect_reference(self, link: Link, relation: Reference, watch: Informer) -> None:
@@ -191,16 +215,18 @@ class Linker:
         )
         if link.relation is not None:
             reader.source = link.relation.mapper if isinstance(link.relation, Secondary) else link.relation.function
-        secondaries.attach(reader)
+        secondaries.attach(reader, is_dynamic=link.is_dynamic)
+        link.undo.callback(secondaries.detach, reader)
         if self._can_skip_applies(link):
             has_selector = link.options.label_selector is not None
             cache = OwnedCache(
                 watch.store, watch.progress, dependents.relation.related, runtime.cluster, has_selector=has_selector
             )
-            secondaries.owned_caches.setdefault(reader.resource.kind_key, []).append(cache)
+            link.register(secondaries.owned_caches.setdefault(reader.resource.kind_key, []), cache)
         if secondaries.is_used:
-            watch.progress.listeners.append(reader)
-        watch.add_dependents(dependents)
+            link.register(watch.progress.listeners, reader)
+        link.register(watch.dependents, dependents)
+        dependents.adopt()
         return reader
 
     def _can_skip_applies(self, link: Link) -> bool:
@@ -232,19 +258,13 @@ def _chained(index: ReferenceIndex, via: _Connected | None) -> ReferenceIndex | 
     return index if via is None else ChainedIndex(index, via.reader.read, via.referenced.related)
 
 
-def _call(handler: Handler, resource: TrackedResource, runtime: Runtime, raw: Raw) -> Any:
-    """Call a mapper or a references function for an object."""
-    source = ObjectSource(raw, resource.current, logger=logger, memo=runtime.memo, settings=runtime.settings)
-    return runtime.invoker.call_now(handler, source)
-
-
 def _targets_from(
     relation: Reference, given: TrackedResource, returned: TrackedResource, runtime: Runtime
 ) -> Callable[[Raw], Iterator[Target]]:
     """Wrap a user's function that takes an object of the resource `given`, and refers to objects of `returned`."""
 
     def targets(raw: Raw) -> Iterator[Target]:
-        result = _call(relation.function, given, runtime, raw)
+        result = runtime.call_relation(relation.function, given, raw)
         return targets_in(result, metadata(raw).get("namespace"), relation, returned.current)
 
     return targets

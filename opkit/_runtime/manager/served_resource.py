@@ -15,7 +15,7 @@ from opkit._core.api.resource import Resource, TrackedResource
 from opkit._core.api.watch import WatchOptions
 from opkit._core.counters import ControllerCounters
 from opkit._core.reconcile.triggers import Trigger
-from opkit._registry.plan.parts import ControllerPlan, ResourcePlan
+from opkit._registry.plan.parts import ControllerPlan, Reference, ResourcePlan
 from opkit._runtime.cache.store import Store, first_body
 from opkit._runtime.children.keeper import Keeper
 from opkit._runtime.controller.current_state import CurrentState
@@ -36,6 +36,7 @@ from opkit._runtime.resource.selection import ControllerSelector, Selection
 from opkit._runtime.resource.tracking import ObjectTracker
 from opkit._runtime.scheduling.scheduler import Scheduler
 from opkit._runtime.scheduling.throttle import Throttle
+from opkit._runtime.sources.any_references import AnyReferences
 from opkit._runtime.sources.polling import Poller
 from opkit._workqueue.coordinator import ControllerQueue, Coordinator
 from opkit._workqueue.requests import Request
@@ -55,6 +56,7 @@ class Controller:
     controller_queue: ControllerQueue
     current: CurrentState
     secondaries: Secondaries
+    any_references: Mapping[Reference, AnyReferences]
     protections: Protections
     finalizer_calls: FinalizerCalls
     results: Results

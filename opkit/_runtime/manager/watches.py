@@ -21,9 +21,11 @@ from opkit._core.timing.backoff import Backoff
 from opkit._logging import get_logger
 from opkit._registry.plan.parts import Poll
 from opkit._registry.plan.plan import Plan
+from opkit._runtime.cache.informer import Informer
 from opkit._runtime.cache.reflector import Reflector, SyncState, blocking_states
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.manager.cache_sync import CacheSync
+from opkit._runtime.manager.dynamic_links import DynamicLinks
 from opkit._runtime.manager.grouping import ResourceKey, refers_to, resource_key_of
 from opkit._runtime.manager.links import Linker, links_of
 from opkit._runtime.manager.modes import choose_mode
@@ -78,6 +80,7 @@ class Watches:
         self._mode = choose_mode(runtime.settings, runtime.queue_client, runtime.clock)
         self._wiring = Wiring(runtime, self._mode)
         self._linker = Linker(runtime, self._mode, self._wiring.usage, self._wiring.wait_reports)
+        self._dynamic = DynamicLinks(self._linker, runtime.clock.now)
         self._served: dict[ResourceKey, ServedResource] = {}
         self.caches = CacheLookup()
         self._running: dict[_WatchKey, _Running] = {}
@@ -105,7 +108,7 @@ class Watches:
         """Return the watched resource that a selector names, preferring one with controllers."""
         served = list(self._served.values())
         found = selector.select({one.resource for one in served})
-        meant = [one for one in served if found and one.resource == found[0]]
+        meant = [one for one in served if one.resource in found]
         return max(meant, key=lambda one: bool(one.controllers), default=None)
 
     def __iter__(self) -> Iterator[ServedResource]:
@@ -165,7 +168,7 @@ class Watches:
     async def _follow(self) -> None:
         selectors = frozenset(self._plan.named_resources())
         cluster = self._runtime.cluster
-        topologies = cluster.topology(selectors, self._namespaces, self._clusterwide)
+        topologies = cluster.topology(selectors, self._namespaces, self._clusterwide, self._runtime.lookups)
         async with contextlib.aclosing(topologies):
             async for topology in topologies:
                 await self._adjust(topology)
@@ -178,17 +181,21 @@ class Watches:
         """Start, update and stop watches to match the resources and namespaces that API discovery found."""
         # The lookup results may change with the topology.
         self.caches.invalidate()
-        resources = self._resources(topology)
-        for resource_key, resource in resources.items():
-            self._serve(resource_key, resource)
+        named = _resources(self._plan.named_resources(), topology)
+        resources = _resources(self._dynamic.find(self._served.values(), topology), topology) | named
+        for resource_key, resource in (named | resources).items():
+            self._serve(resource_key, resource, is_named=resource_key in named)
         self._relate(topology)
+        dynamic = self._dynamic.connect(functools.partial(self._served_for, topology))
         if self._cached_shards is not None:
             self._cached_shards.adjust()  # the dependents may have changed
         groups = {
             (resource_key, scope): _namespaces_of(scope.resource, topology)
             for resource_key in resources
             if self._mode.has_watches
-            for scope in _scopes(self._served[resource_key])
+            for informer in self._served[resource_key].caches.informers.values()
+            if informer in dynamic or (resource_key in named and not informer.is_dynamic)
+            for scope in [_scope(self._served[resource_key], informer)]
         }
         removed = _difference(self._groups, groups)
         added = _difference(groups, self._groups)
@@ -197,27 +204,22 @@ class Watches:
         await self._end(removed, {_versionless_key(watch_key) for watch_key in added})
         for watch_key in added:
             self._start(watch_key, self._served[watch_key[0]])
-        watched = frozenset(resource_key for resource_key, _ in groups)
+        watched = frozenset(resource_key for resource_key, _ in groups if resource_key in named)
         self._gates.set(self._served, watched, topology.namespaces, removed)
         for resource_key, served in self._served.items():
             _follow_topology(served, topology, is_served=resource_key in resources)
-        self._adjust_polls(resources if self._mode.has_watches else {})
+        self._adjust_polls(named if self._mode.has_watches else {})
+        self._dynamic.settle(topology)
+        self.caches.invalidate()  # unused caches are gone
 
-    def _resources(self, topology: Topology) -> dict[ResourceKey, Resource]:
-        """
-        Return the resources that handlers name and the API server serves, keyed by group, plural and named version.
-
-        The order is deterministic.
-        """
-        claims = [(one, resource) for one in self._plan.named_resources() if (resource := topology.resource_for(one))]
-        claims.sort(key=lambda claim: (str(claim[1]), str(claim[0])))
-        return {resource_key_of(selector, resource): resource for selector, resource in claims}
-
-    def _serve(self, resource_key: ResourceKey, resource: Resource) -> None:
+    def _serve(self, resource_key: ResourceKey, resource: Resource, *, is_named: bool) -> None:
         """Create the `ServedResource` of a new resource, or update it if its API version or CRD has changed."""
         served = self._served.get(resource_key)
         if served is None:
-            plans = [plan for plan in self._plan.resources if refers_to(plan.resource, resource_key, resource)]
+            # A handler's bare name must not match a kind of another API group that an object names.
+            plans = [
+                plan for plan in self._plan.resources if is_named and refers_to(plan.resource, resource_key, resource)
+            ]
             served = self._served[resource_key] = self._wiring.resource(resource, plans)
             self.caches.add(served.served_as, served.caches)
             logger.debug("Serving %s.", resource)
@@ -226,13 +228,13 @@ class Watches:
                 logger.info("%s is now served as %s.", served.resource, resource)
             served.served_as.move(resource)  # active reconciles keep using the old version
 
+    def _served_for(self, topology: Topology, selector: ResourceSelector) -> ServedResource | None:
+        resource = topology.resource_for(selector)
+        return self._served.get(resource_key_of(selector, resource)) if resource is not None else None
+
     def _relate(self, topology: Topology) -> None:
         """Link each primary resource to those of its secondary resources that the API server serves."""
-
-        def served_for(selector: ResourceSelector) -> ServedResource | None:
-            resource = topology.resource_for(selector)
-            return self._served.get(resource_key_of(selector, resource)) if resource is not None else None
-
+        served_for = functools.partial(self._served_for, topology)
         resource_keys = {id(served): resource_key for resource_key, served in self._served.items()}
         for resource_key, primary in self._served.items():
             for link in links_of(primary, served_for):
@@ -292,12 +294,14 @@ class Watches:
             on_progress=lambda: self._progress(watch_key, served, stream),
             # A list from the server's cache could lack children that the previous process has just created.
             is_continuation=served.count() > 0 or bool(informer.progress.listeners),
+            is_dynamic=informer.is_dynamic,
         )
         informer.progress.health_checks[scope.namespace] = stream.is_watching
         task = runtime.loop.create_task(stream.run(), name=f"watch of {scope}")
         self._running[watch_key] = _Running(stream, task)
-        self._sync_states.put(stream, SyncState.of(stream.statistics()))
-        self._gates.expect(resource_key, scope)
+        if not stream.is_dynamic:
+            self._sync_states.put(stream, SyncState.of(stream.statistics()))
+            self._gates.expect(resource_key, scope)
 
     def _cancel(self, watch_key: _WatchKey) -> asyncio.Task[None]:
         """Cancel a watch, and return the task to wait for."""
@@ -325,13 +329,16 @@ class Watches:
             return  # it has failed while being cancelled
         resource_key, scope = watch_key
         state = stream.statistics()
-        self._sync_states.put(stream, SyncState.of(state))
-        if served.selector_exit is not None and state.listed:
-            served.selector_exit.on_listed(scope.namespace)
+        if not stream.is_dynamic:
+            self._sync_states.put(stream, SyncState.of(state))
+            if served.selector_exit is not None and state.listed:
+                served.selector_exit.on_listed(scope.namespace)
         progress = served.caches.informers[WatchOptions.of(scope)].progress
         progress.set_synced(scope.namespace, stream.is_synced)
         if scope.namespace is not None:
             progress.set_denied(scope.namespace, state.is_denied and not stream.is_synced)
+        error = state.problem and ApiError(state.problem, status=403 if state.is_denied else 503)
+        progress.set_error(scope.namespace, error or None)
         if scope.namespace in progress.denied:
             self._runtime.writer.forbidden_lists.note_failure(scope.resource, scope.namespace)
         elif stream.is_synced and state.problem is None:
@@ -368,7 +375,7 @@ class Watches:
             _operator_logger.info("Watches are ready; caches will sync once this replica is assigned shards.")
             return
         # Count each kind once, because its versions contain the same objects.
-        counts = {served.resource.kind_name: served.count() for served in self}
+        counts = {served.resource.kind_name: served.count() for served in self if served.stores}
         found = ", ".join(f"{name} ({count})" for name, count in counts.items())
         _operator_logger.info("Caches synced: %s.", found or "the cluster serves none of the operator's resources yet")
 
@@ -384,7 +391,10 @@ class Watches:
             tasks.append(self._cancel(watch_key))
             if _versionless_key(watch_key) not in continued:
                 served, scope = self._served[watch_key[0]], watch_key[1]
-                served.caches.informers[WatchOptions.of(scope)].drop(scope.namespace)
+                informer = served.caches.informers[WatchOptions.of(scope)]
+                informer.drop(scope.namespace)
+                if informer.is_dynamic:
+                    continue
                 if served.selector_exit is not None:
                     served.selector_exit.on_unwatched(scope.namespace)
                 self._gates.forget(*watch_key)
@@ -403,11 +413,22 @@ class Watches:
         return [*tasks, *self._cleaning_up]
 
 
-def _scopes(served: ServedResource) -> Iterator[WatchScope]:
-    """Yield the parameters, except for the namespace, of the watches that a resource needs: one per selector."""
-    for (labels, fields, metadata_only), store in served.stores.items():
-        flags = {"metadata_only": metadata_only, "managed_fields": store.keeps_applied_fields}
-        yield WatchScope(served.resource, None, labels, fields, None, **flags)
+def _resources(selectors: Iterable[ResourceSelector], topology: Topology) -> dict[ResourceKey, Resource]:
+    """
+    Return the resources among these that the API server serves, keyed by group, plural and named version.
+
+    The order is deterministic.
+    """
+    claims = [(one, resource) for one in selectors if (resource := topology.resource_for(one))]
+    claims.sort(key=lambda claim: (str(claim[1]), str(claim[0])))
+    return {resource_key_of(selector, resource): resource for selector, resource in claims}
+
+
+def _scope(served: ServedResource, informer: Informer) -> WatchScope:
+    """Return the parameters, except for the namespace, of the watches that fill a cache."""
+    labels, fields, metadata_only = informer.options
+    flags = {"metadata_only": metadata_only, "managed_fields": informer.store.keeps_applied_fields}
+    return WatchScope(served.resource, None, labels, fields, None, **flags)
 
 
 def _namespaces_of(resource: Resource, topology: Topology) -> frozenset[str | None]:

@@ -21,7 +21,7 @@ from opkit._core.reconcile.external_fields import ExternalFields
 from opkit._logging import get_logger
 from opkit._registry.declarations.declarations import FromSettings
 from opkit._registry.plan.external_fields import UNKNOWN_FIELD, known_fields, unclear_handlers
-from opkit._registry.plan.parts import ControllerPlan, ResourcePlan
+from opkit._registry.plan.parts import ControllerPlan, Reference, ResourcePlan
 from opkit._runtime.cache.informer import Informer
 from opkit._runtime.cache.predicates import FilterEvaluator, PredicateChain
 from opkit._runtime.cache.store import first_body
@@ -45,6 +45,7 @@ from opkit._runtime.controller.selector_exit import SelectorExit
 from opkit._runtime.controller.shared_failures import SharedFailures
 from opkit._runtime.controller.terminating import TerminatingRuns
 from opkit._runtime.controller.throttle_events import ThrottleEvents
+from opkit._runtime.dynamic.kinds import DynamicKinds
 from opkit._runtime.handlers.children_finalizer import children_finalizer
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.handlers.secondaries import Secondaries
@@ -70,6 +71,7 @@ from opkit._runtime.scheduling.min_interval import MinInterval
 from opkit._runtime.scheduling.priority import LowPriorityRuns
 from opkit._runtime.scheduling.retry_policy import RetryPolicy
 from opkit._runtime.scheduling.throttle import Throttle
+from opkit._runtime.sources.any_references import AnyReferences
 from opkit._runtime.writer.field_managers import field_manager, finalizer_manager
 from opkit._workqueue.coordinator import ControllerQueue, Coordinator
 from opkit.errors import StartupError
@@ -77,11 +79,15 @@ from opkit.errors import StartupError
 logger = get_logger("opkit.operator")
 
 
-def secondary_informer(served: ServedResource, options: WatchOptions) -> Informer:
+def secondary_informer(served: ServedResource, options: WatchOptions, *, is_dynamic: bool = False) -> Informer:
     """Return the informer through which a resource is watched as a secondary resource, and create it if needed."""
+    is_new = options not in served.caches.informers
     informer = served.caches.informer(options)
+    informer.is_dynamic = is_dynamic and (is_new or informer.is_dynamic)
     if not informer.trackers:
-        informer.trackers.append(functools.partial(served.tracker.on_change, False, options == EVERYTHING))
+        # The objects of a dynamic kind leave the cache when its watch stops, although they exist.
+        is_complete = options == EVERYTHING and not is_dynamic
+        informer.trackers.append(functools.partial(served.tracker.on_change, False, is_complete))
     return informer
 
 
@@ -327,12 +333,27 @@ class Wiring:
             defaults=runtime.defaults,
             events=runtime.events,
         )
+        any_references = self._any_references(served, selector)
+        dynamic = None
+        if plan.owned_any or any_references:
+            dynamic = DynamicKinds(
+                plan,
+                any_references,
+                selector=selector,
+                scheduler=scheduler,
+                lookups=runtime.lookups,
+                clock=runtime.clock,
+                operator=settings.name,
+            )
+            if mode.has_watches:
+                served.caches.informers[watch].add_index(dynamic.update)
         secondaries = Secondaries(
             plan,
             store=selector.store,
             scheduler=scheduler,
             finalizers=[finalizer.handler for finalizer in finalizers.declared],
             group=siblings,
+            dynamic=dynamic,
             runtime=runtime,
         )
         tools = HandlerTools(
@@ -450,8 +471,10 @@ class Wiring:
                 now=now,
             ).serve
         controller_queue.serve = traced(controller_queue.serve, plan.name, resource, selector.store.get)
-        if min_interval is not None:
-            controller_queue.serve = Delays(controller_queue.serve, selector.store, reporter, min_interval).serve
+        if min_interval is not None or dynamic is not None:
+            controller_queue.serve = Delays(
+                controller_queue.serve, selector.store, reporter, min_interval, dynamic
+            ).serve
         kind.coordinator.join(controller_queue)
         deletions = None
         if plan.delete is not None:
@@ -494,6 +517,7 @@ class Wiring:
             controller_queue=controller_queue,
             current=current,
             secondaries=secondaries,
+            any_references=any_references,
             protections=protections,
             finalizer_calls=finalizer_calls,
             results=results,
@@ -502,6 +526,16 @@ class Wiring:
             deletions=deletions,
             loop_warnings=reporter.loop_warnings,
         )
+
+    def _any_references(self, served: ServedResource, selector: ControllerSelector) -> dict[Reference, AnyReferences]:
+        call = self._runtime.call_relation
+        return {
+            one: AnyReferences(
+                one.function.name, functools.partial(call, one.function, served.served_as), selector.store
+            )
+            for plan in served.plans
+            for one in plan.any_references
+        }
 
     def _selector_exit(self, served: ServedResource, policy: OnLeave) -> SelectorExit:
         runtime = self._runtime

@@ -37,6 +37,11 @@ class Caches:
             self.informers[options] = Informer(options, store, self._now)
         return self.informers[options]
 
+    def remove_if_unused(self, options: WatchOptions) -> None:
+        """Remove the cache of a dynamic kind without listeners, which would otherwise keep the responses to writes."""
+        if (informer := self.informers.get(options)) is not None and informer.is_dynamic and not informer.dependents:
+            del self.informers[options], self.stores[options]
+
     def bodies(self, name: str, namespace: str | None) -> Sequence[Raw]:
         """Return the newest body with this name from each cache of whole objects. They differ while a watch lags."""
         found = []
@@ -152,6 +157,7 @@ class CacheLookup:
             return found
 
     def _look_up(self, resource: Resource) -> WatchedResource | None:
-        kind = [(one.current, caches) for one, caches in self._watched if one.current.kind_key == resource.kind_key]
+        watched = ((one.current, caches) for one, caches in self._watched if caches.informers)
+        kind = [(one, caches) for one, caches in watched if one.kind_key == resource.kind_key]
         found = [caches for one, caches in kind if one.version == resource.version] or [caches for _, caches in kind]
         return found[0] if len(found) == 1 else WatchedVersions(found) if found else None

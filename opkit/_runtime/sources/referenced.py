@@ -13,6 +13,7 @@ from typing import NamedTuple
 from opkit._core.api.body import Raw, identity
 from opkit._core.api.resource import TrackedResource
 from opkit._runtime.cache.store import Change, ChangeType, Store
+from opkit._runtime.sources.any_references import KindIndex
 from opkit._runtime.sources.label_index import Labeled, LabelQuery
 from opkit._runtime.sources.references import ChainedIndex, ReferenceIndex, names_among, selectors_among
 from opkit._runtime.sources.relations import Concerned, Relation
@@ -51,7 +52,7 @@ class Referenced(Relation):
         self,
         resource: TrackedResource,
         store: Store,
-        index: ReferenceIndex | ChainedIndex,
+        index: ReferenceIndex | ChainedIndex | KindIndex,
         namespaces: NamespaceSource | None = None,
     ) -> None:
         super().__init__(resource, store, self._referrers)
@@ -85,7 +86,7 @@ class Referenced(Relation):
             ResolvedSelector(target.objects, self._selected_namespaces(primary, target))
             for target in selectors_among(targets)
         ]
-        is_invalid = isinstance(self._index, ReferenceIndex) and not self._index.is_readable(primary)
+        is_invalid = not isinstance(self._index, ChainedIndex) and not self._index.is_readable(primary)
         are_namespaced = self.resource.current.namespaced
         return ResolvedReferences(names_among(targets), selectors, is_invalid=is_invalid, are_namespaced=are_namespaced)
 

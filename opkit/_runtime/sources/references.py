@@ -144,7 +144,7 @@ class ChainedIndex:
 
 def names_among(targets: Iterable[Target]) -> tuple[Name, ...]:
     """Return the targets that are names."""
-    return tuple(target for target in targets if not isinstance(target, SelectorTarget))
+    return tuple(target for target in targets if isinstance(target, tuple))
 
 
 def selectors_among(targets: Iterable[Target]) -> list[SelectorTarget]:

@@ -6,7 +6,7 @@ import dataclasses
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-from opkit._core.api.resource import Resource
+from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.api.select import Select
 from opkit._core.api.selector import is_selector_model
 from opkit._core.safe_text import safe_repr
@@ -23,7 +23,16 @@ class SelectorTarget:
     namespaces: LabelQuery | None = None
 
 
-Target = Name | SelectorTarget
+@dataclasses.dataclass(frozen=True, slots=True)
+class ObjectTarget:
+    """Refer to an object of any kind."""
+
+    kind: ResourceSelector
+    namespace: str | None
+    name: str
+
+
+Target = Name | SelectorTarget | ObjectTarget
 
 
 def targets_in(result: Any, namespace: str | None, declared: Reference, referenced: Resource) -> Iterator[Target]:

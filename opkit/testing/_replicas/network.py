@@ -29,7 +29,7 @@ from opkit._apiserver.wakeup import Wakeup
 from opkit._apiserver.webhooks.exchange import Exchange
 from opkit._client.timeouts import DISCOVERY_TIMEOUT, REQUEST_TIMEOUT
 from opkit._core.api.body import identity
-from opkit._core.api.protocol import Batch, Topology
+from opkit._core.api.protocol import Batch, Lookups, Topology
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._runtime.handlers.run import current_run
 from opkit._runtime.protection.usage_graph import is_in_use_finalizer
@@ -463,9 +463,13 @@ class NetworkConnection(ProcessConnection):
         return exchange.result()
 
     async def topology(
-        self, selectors: frozenset[ResourceSelector], namespaces: frozenset[str], clusterwide: bool
+        self,
+        selectors: frozenset[ResourceSelector],
+        namespaces: frozenset[str],
+        clusterwide: bool,
+        lookups: Lookups | None = None,
     ) -> AsyncGenerator[Topology, None]:
-        with self._feed() as (inbox, feed):
+        with self._feed() as (inbox, feed), contextlib.ExitStack() as stack:
 
             def request(endpoint: Endpoint) -> None:
                 last: Topology | None = None
@@ -474,7 +478,7 @@ class NetworkConnection(ProcessConnection):
                     nonlocal last
                     for watcher in watchers:
                         watcher.drain()
-                    current = topology.of(self.store, selectors, namespaces, clusterwide, last)
+                    current = topology.of(self.store, selectors, namespaces, clusterwide, last, lookups)
                     if current != last and not feed.is_closed:
                         last = current
                         feed.send(current)
@@ -484,6 +488,7 @@ class NetworkConnection(ProcessConnection):
                     endpoint = self.store.endpoint(*names)
                     watchers.append(self.store.watch(endpoint, Selection(), self.store.version, pump))
                 feed.open(watchers)
+                stack.enter_context((lookups or Lookups()).notifying(pump))
                 pump()
 
             crds = self.store.endpoint(*topology.WATCHED[0]).resource()

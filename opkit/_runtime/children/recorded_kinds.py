@@ -1,0 +1,161 @@
+"""
+Keep the record of kinds on an owner whose controller has `owns="*"` (rules 13.36 and 13.37).
+
+A kind is watched, then recorded, and only then written, so that its children can always be found and pruned. The record
+only says where to look: each child's own marks decide what happens to it.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Collection, Iterable
+
+from opkit._core.api.body import Raw, identity, metadata
+from opkit._core.api.protocol import optional_request
+from opkit._core.api.resource import CRDS, Resource, ResourceSelector
+from opkit._registry.plan.parts import ANCHORS
+from opkit._runtime.children.cross_namespace import CrossNamespaceChildren
+from opkit._runtime.children.definitions import Definitions
+from opkit._runtime.children.executor import Executor
+from opkit._runtime.children.marks import Relation, read_marks
+from opkit._runtime.children.parent import Parent
+from opkit._runtime.children.targets import selector_of_kind
+from opkit._runtime.dynamic.kinds import DynamicKinds
+from opkit._runtime.dynamic.record import MAX_KINDS, MAX_RECORDED, kind_of, record_text, recorded_kinds
+from opkit._runtime.dynamic.watch import DynamicWatch, Need
+from opkit._runtime.writer import finalizer_list
+from opkit._runtime.writer.annotation_patch import annotating
+from opkit._runtime.writer.writer import ObjectGone
+from opkit.errors import ApiError, Forbidden, NotFound, NotSynced
+
+
+class KindRecord:
+    """Serve the `cluster.sync` calls of one handler call."""
+
+    def __init__(self, parent: Parent, dynamic: DynamicKinds, executor: Executor) -> None:
+        self._parent = parent
+        self._owner = parent.raw
+        self._dynamic = dynamic
+        self._executor = executor
+        self._types: set[tuple[str, str]] = set()
+        self._listed: set[ResourceSelector] = set()
+        if parent.is_reconciling:
+            dynamic.after_success[identity(parent.raw)] = self._settle
+
+    def is_dynamic(self, resource: Resource) -> bool:
+        """Return whether only `"*"` covers a kind."""
+        return not any(one != ANCHORS and one.resource.matches_kind(resource) for one in self._parent.owned)
+
+    async def watch_all(self, manifests: Iterable[Raw]) -> None:
+        """Start the watches for unchecked manifests. Raises `ValueError` for too many, and leaves other errors."""
+        definitions = Definitions()
+        types: dict[tuple[str, str], None] = {}
+        for manifest in manifests:
+            api_version, kind = manifest.get("apiVersion"), manifest.get("kind")
+            if isinstance(api_version, str) and isinstance(kind, str):
+                self._types.add((api_version.rpartition("/")[0], kind))
+                definitions.add(manifest)
+                if definitions.of(manifest) is None:  # it may not be served yet
+                    types[api_version, kind] = None
+        if len(self._types) > MAX_KINDS:
+            raise ValueError(
+                f"cluster.sync(): the children have {len(self._types)} kinds, but an object can own at most "
+                f"{MAX_KINDS}; divide them among several objects"
+            )
+        known, server = self._executor.state.resources, self._executor.server
+        with contextlib.suppress(ApiError):
+            await self.watch([known.get(one) or await server.resolve(selector_of_kind(*one)) for one in types])
+
+    async def watch(self, resources: Iterable[Resource]) -> None:
+        """Start the watches of these kinds, and wait briefly for their lists."""
+        namespace = None if self._parent.crosses_namespaces else metadata(self._owner).get("namespace")
+        watches = [self._dynamic.watch_of(kind_of(one)) for one in resources]
+        await self._dynamic.wait(Need(watch, namespace) for watch in watches)
+
+    def note_missing(self, manifest: Raw) -> None:
+        """Have the owner reconciled once the API server serves the kind of a manifest."""
+        selector = selector_of_kind(manifest["apiVersion"], manifest["kind"])
+        self._dynamic.await_kind(identity(self._owner), ResourceSelector(selector.name, selector.group))
+
+    def check(self, resource: Resource, manifest: Raw) -> None:
+        """Raise `ApiError` for a child that could be neither repaired nor pruned."""
+        if self.is_dynamic(resource):
+            need = Need(self._dynamic.watch_of(kind_of(resource)), metadata(manifest).get("namespace"))
+            if (error := self._dynamic.problem(self._owner, need)) is not None:
+                raise error
+
+    async def add(self, resources: Iterable[Resource]) -> bool:
+        """Record kinds before their children are written, and return whether that took a request."""
+        kinds = dict.fromkeys(map(kind_of, resources))
+        self._listed.update(kinds)
+        known = {need.watch.kind for need in self._dynamic.child_needs(self._owner)}
+        new = [kind for kind in kinds if kind not in known]
+        for watch in map(self._dynamic.watch_of, new):
+            # Without a cache, only this shows that the kind can be listed.
+            if watch.reader is not None and watch.reader.needs_refresh(self._owner):
+                await watch.reader.refresh(self._owner)
+        self._dynamic.hold(identity(self._owner), new)
+        try:
+            return await self._change(added=kinds) or bool(new)
+        except ObjectGone:
+            if self._parent.is_reconciling:
+                raise
+            return True  # a delete handler may still write a retained child
+
+    async def _settle(self) -> None:
+        """After a successful reconcile, record exactly those unlisted kinds that may still have children."""
+        watches = [need.watch for need in self._dynamic.child_needs(self._owner)]
+        found = {watch.kind: await self._has_children(watch) for watch in watches if watch.kind not in self._listed}
+        with contextlib.suppress(ObjectGone):
+            await self._change(
+                added=[kind for kind, has_children in found.items() if has_children],
+                removed=[kind for kind, has_children in found.items() if has_children is False],
+            )
+
+    async def _has_children(self, watch: DynamicWatch) -> bool | None:
+        """Return whether the owner has a child of a kind, or `None` if that is unknown."""
+        owner, reader, operator = self._owner, watch.reader, self._executor.state.author.operator
+        if watch.unserved is not None and not watch.is_uncertain:
+            return None if watch.unserved.status == 404 and await self._has_crd(watch.kind) else False
+        if reader is None:
+            return None
+        try:
+            if reader.needs_refresh(owner):
+                await reader.refresh(owner)
+            if any(read_marks(child, operator, owner).synced_for is not Relation.NONE for child in reader.read(owner)):
+                return True
+            if reader.omission(owner) is not None:
+                return None
+            # No garbage collector would delete a child that is left in an unwatched namespace.
+            outside = CrossNamespaceChildren(self._parent, self._executor)
+            return self._parent.crosses_namespaces and bool(await outside.list_everywhere(reader.resource))
+        except (NotSynced, Forbidden):
+            self._dynamic.problem(owner, Need(watch, None))  # to try again once it is listed
+            return None
+
+    async def _has_crd(self, kind: ResourceSelector) -> bool:
+        """Return whether a kind that discovery omits has a CRD, as it can on an API server that is starting."""
+        try:
+            with optional_request():
+                await self._executor.writer.cancellable(lambda: self._executor.server.get(CRDS, str(kind)))
+        except (NotFound, Forbidden):  # no Role allows reading a CRD
+            return False
+        return True
+
+    async def _change(self, added: Collection[ResourceSelector], removed: Collection[ResourceSelector] = ()) -> bool:
+        """Patch the owner if its record needs that, and return whether so. Raises `ValueError` for too many kinds."""
+        key, writer, resource = self._dynamic.record_key, self._executor.writer, self._parent.resource
+
+        def patch_of(body: Raw) -> list[Raw] | None:
+            before = set(recorded_kinds(body, key))
+            after = before.union(added).difference(removed)
+            if len(after) > MAX_RECORDED:
+                raise ValueError(
+                    f"cluster.sync(): more than {MAX_RECORDED} kinds have or would get children; first list fewer "
+                    "kinds, so that the old children are pruned"
+                )
+            return None if after == before else annotating(body, key, record_text(after))
+
+        cached = self._dynamic.newest(self._owner)
+        changed = await finalizer_list.change(writer, resource, cached, patch_of, self._parent.finalizer_manager)
+        return changed is not cached

@@ -1,0 +1,247 @@
+"""
+Derive the dynamic kinds of one controller from its cached objects (rules 13.36 to 13.39).
+
+So a standby, another shard or a restarted process watches the same kinds without being told. A run can only ask for a
+kind in advance, or keep it from expiring.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping
+from typing import Protocol
+
+from opkit._core.api.body import Raw, identity, metadata
+from opkit._core.api.protocol import Lookups
+from opkit._core.api.resource import Resource, ResourceSelector
+from opkit._core.reconcile.triggers import Trigger
+from opkit._core.timing.clock import Clock
+from opkit._registry.plan.parts import ControllerPlan, Reference
+from opkit._runtime.cache.progress import Scope
+from opkit._runtime.dynamic.record import record_key, recorded_kinds
+from opkit._runtime.dynamic.watch import DynamicWatch, Need
+from opkit._runtime.resource.object_reader import ObjectReader
+from opkit._runtime.resource.selection import ControllerSelector
+from opkit._runtime.scheduling.scheduler import Scheduler
+from opkit.errors import ApiError
+
+# Seconds for which an unused watch stays.
+_LINGER = 600.0
+
+# Seconds from the start of a watch until which runs wait for its list: with a worker, and then in the queue.
+_WAIT_IN_RUN = 2.0
+_WAIT_IN_QUEUE = 30.0
+
+
+class References(Protocol):
+    """Provide the results of one function in `@opkit.references("*")`. `AnyReferences` implements this."""
+
+    def update(self, uid: str) -> None: ...
+
+    def places(self, primary: Raw) -> Iterable[tuple[ResourceSelector, Scope]]: ...
+
+    def names_in(self, primary: Raw, resource: Resource) -> Iterable[tuple[str | None, str]]: ...
+
+    def check(self, primary: Raw) -> None: ...
+
+
+class DynamicKinds:
+    """Ask API discovery for the kinds that a controller's objects need, and tell each object the state of its own."""
+
+    def __init__(
+        self,
+        plan: ControllerPlan,
+        references: Mapping[Reference, References],
+        *,
+        selector: ControllerSelector,
+        scheduler: Scheduler,
+        lookups: Lookups,
+        clock: Clock,
+        operator: str,
+    ) -> None:
+        self.plan = plan
+        self.references = references
+        self.record_key = record_key(operator)
+        self.watches: dict[tuple[Reference | None, ResourceSelector], DynamicWatch] = {}
+        self._selector = selector
+        self._scheduler = scheduler
+        self._lookups = lookups
+        self._clock = clock
+        self._used: dict[str, list[DynamicWatch]] = {}
+        """By UID: the watches that a cached object needs."""
+        self._held: dict[str, list[ResourceSelector]] = {}
+        """By the UID of each object being handled: the kinds of its children that its record may lack."""
+        self.after_success: dict[str, Callable[[], Awaitable[None]]] = {}
+        """By the UID of each object being reconciled: what updates its record, once all its groups are known."""
+
+    def update(self, uid: str) -> None:
+        """Follow the newest cached body of an object, or its removal from the cache."""
+        for function in self.references.values():
+            function.update(uid)
+        raw = self._selector.store.get(uid)
+        needs = self._declared_needs(raw) if raw is not None and self._selector.view.matches(raw) else ()
+        after = dict.fromkeys(need.watch for need in needs)
+        for watch in self._used.pop(uid, ()):
+            if watch not in after:
+                del watch.users[uid]
+                self._keep(watch)
+                if watch.count_children is not None and watch.count_children(uid):
+                    self._schedule(uid)  # to restore the record while the cache still shows the children
+        for watch in after:
+            watch.users[uid] = None
+        if after:
+            self._used[uid] = list(after)
+
+    def watch_of(self, kind: ResourceSelector, reference: Reference | None = None) -> DynamicWatch:
+        """Return the watch of a kind, and start it if needed."""
+        if (watch := self.watches.get((reference, kind))) is None:
+            now = self._clock.now()
+            watch = self.watches[reference, kind] = DynamicWatch(reference, kind, started=now, last_used=now)
+            self._lookups.add(watch, kind)
+        if not watch.users:
+            self._keep(watch)
+        return watch
+
+    def _keep(self, watch: DynamicWatch) -> None:
+        watch.last_used = self._clock.now()
+        if watch.expiry is None:
+            watch.expiry = self._clock.call_at(watch.last_used + _LINGER, self._expire, watch, watch.last_used)
+
+    def _expire(self, watch: DynamicWatch, last_used: float) -> None:
+        if watch.users:
+            watch.expiry = None
+        elif watch.last_used != last_used:
+            watch.expiry = self._clock.call_at(watch.last_used + _LINGER, self._expire, watch, watch.last_used)
+        else:
+            del self.watches[watch.reference, watch.kind]
+            self._lookups.remove(watch)
+
+    def _declared_needs(self, primary: Raw) -> Iterator[Need]:
+        yield from self._child_needs(primary, self._recorded(primary))
+        yield from self.reference_needs(primary)
+
+    def _recorded(self, owner: Raw) -> list[ResourceSelector]:
+        try:
+            return recorded_kinds(owner, self.record_key) if self.plan.owned_any else []
+        except ValueError:
+            return []  # `sync` and the finalizer report it
+
+    def _child_needs(self, owner: Raw, kinds: Iterable[ResourceSelector]) -> list[Need]:
+        namespace = None if self.plan.cross_namespace else metadata(owner).get("namespace")
+        return [Need(self.watch_of(kind), namespace) for kind in dict.fromkeys(kinds)]
+
+    def child_needs(self, owner: Raw) -> list[Need]:
+        """Return the kinds of which an object may have children."""
+        return self._child_needs(owner, [*self._recorded(owner), *self._held.get(identity(owner), ())])
+
+    def reference_needs(self, primary: Raw) -> list[Need]:
+        """Return the kinds and namespaces that an object refers to."""
+        return [
+            Need(self.watch_of(kind, reference), namespace)
+            for reference, function in self.references.items()
+            for kind, namespace in function.places(primary)
+        ]
+
+    def needs(self, primary: Raw) -> list[Need]:
+        """Return all kinds that an object needs."""
+        return [*self.child_needs(primary), *self.reference_needs(primary)]
+
+    def readers(self, primary: Raw) -> list[ObjectReader]:
+        """Return the readers of the kinds that an object needs, as far as they are watched."""
+        return list(dict.fromkeys(need.watch.reader for need in self.needs(primary) if need.watch.reader is not None))
+
+    def newest(self, primary: Raw) -> Raw:
+        """Return the newest known body of an object."""
+        return self._selector.store.get(identity(primary)) or primary
+
+    def kinds_with_children(self, uid: str) -> list[ResourceSelector]:
+        """Return the kinds whose caches show a child of an object, whatever its record says."""
+        return [one.kind for one in self.watches.values() if one.count_children is not None and one.count_children(uid)]
+
+    def hold(self, uid: str, kinds: Collection[ResourceSelector]) -> None:
+        """Count further kinds among those of an object's children, until `release`."""
+        if kinds:
+            self._held.setdefault(uid, []).extend(kinds)
+
+    def release(self, uid: str) -> None:
+        """Drop what was kept for one handler call."""
+        self.after_success.pop(uid, None)
+        self._held.pop(uid, None)
+
+    def forget(self, uid: str) -> None:
+        """Stop an object from waiting."""
+        self.release(uid)
+        for watch in self.watches.values():
+            if watch.waiting:
+                watch.waiting.pop(uid, None)
+
+    def _is_pending(self, need: Need) -> bool:
+        # With a shared queue, runs read from the API server.
+        return not need.watch.is_looked_up or (self._scheduler.runs_here and need.watch.is_listing(need.namespace))
+
+    async def wait(self, needs: Iterable[Need]) -> None:
+        """Wait for new watches. The limit counts from their start, so that one that hangs holds workers only once."""
+        for need in needs:
+            if self._is_pending(need) and (remaining := need.watch.started + _WAIT_IN_RUN - self._clock.now()) > 0:
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(remaining):
+                        while self._is_pending(need):
+                            await need.watch.changed.wait()
+
+    async def end_of_wait(self, primary: Raw) -> float | None:
+        """Return the time until which an object's run should wait for lists. It is queued again when they end."""
+        if not self._scheduler.runs_here:
+            return None
+        await self.wait(needs := self.needs(primary))
+        for need in filter(self._is_pending, needs):
+            if (end := need.watch.started + _WAIT_IN_QUEUE) > self._clock.now():
+                self._note_waiting(identity(primary), need)
+                return end
+        return None
+
+    def problem(self, primary: Raw, need: Need) -> ApiError | None:
+        """Return why a kind is not watched, if so. The object is then reconciled as soon as it is."""
+        if (cause := self._cause(need)) is None:
+            return None
+        self._note_waiting(identity(primary), need)
+        message = f"{need.watch.kind} can't be watched: {cause.message}"
+        return ApiError.of(403, message=message) if cause.status == 403 else ApiError(message, status=cause.status)
+
+    def _cause(self, need: Need) -> ApiError | None:
+        if not need.watch.is_looked_up:
+            return ApiError("API discovery has not finished yet", status=503)
+        if need.watch.unserved is not None:
+            return need.watch.unserved
+        for error in need.watch.list_errors(need.namespace) if self._scheduler.runs_here else ():
+            return error or ApiError("the first list has not finished yet", status=503)
+        return None
+
+    def await_kind(self, uid: str, kind: ResourceSelector) -> None:
+        """Reconcile an object once a kind of children, which the API server does not serve, is watched."""
+        if self._scheduler.runs_here:
+            self.watch_of(kind).waiting.setdefault(uid, {})[None] = False
+
+    def _note_waiting(self, uid: str, need: Need) -> None:
+        if self._scheduler.runs_here:
+            need.watch.waiting.setdefault(uid, {})[need.namespace] = self._is_pending(need)
+
+    def on_change(self, watch: DynamicWatch) -> None:
+        """Wake the runs and the objects that have waited for a watch, after it has changed its state."""
+        watch.changed.set()
+        watch.changed.clear()
+        for uid, places in list(watch.waiting.items()):
+            for namespace, was_pending in places.items():
+                need = Need(watch, namespace)
+                if self._cause(need) is None or (was_pending and not self._is_pending(need)):
+                    del watch.waiting[uid]
+                    self._schedule(uid)
+                    break
+        is_listed = watch.progress is not None and not watch.is_listing(None)
+        if is_listed and not watch.was_listed and not self._scheduler.runs_here:
+            for uid in list(watch.users):
+                self._schedule(uid)  # a worker may have seen an object that was deleted before the list
+        watch.was_listed = is_listed
+
+    def _schedule(self, uid: str) -> None:
+        self._scheduler.schedule(uid, 0.0, Trigger.SECONDARY, reset_backoff=True)

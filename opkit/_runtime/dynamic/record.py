@@ -1,0 +1,54 @@
+"""Read and format the annotation in which an owner records the kinds of its children (rule 13.36). No I/O."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Iterable
+
+from opkit._core.api.body import Raw
+from opkit._core.api.children import annotation_of
+from opkit._core.api.marks import KINDS_PREFIX
+from opkit._core.api.resource import Resource, ResourceSelector
+from opkit._core.config.operator_name import dns_label
+
+MAX_KINDS = 100
+"""The limit on the kinds of one object's children, and on those in the result of one references function."""
+
+MAX_RECORDED = 2 * MAX_KINDS
+"""The limit on the recorded kinds, which include the dropped ones until their children are gone."""
+
+# A plural and an API group.
+_MAX_NAME_LENGTH = 63 + 1 + 253
+
+
+def record_key(operator: str) -> str:
+    """Return the key of an operator's annotation."""
+    return KINDS_PREFIX + dns_label(operator)
+
+
+def recorded_kinds(owner: Raw, key: str) -> list[ResourceSelector]:
+    """Return the well-formed kinds in an owner's annotation. Raises `ValueError` if it has too many."""
+    names = (annotation_of(owner, key) or "").split(maxsplit=MAX_RECORDED)
+    if len(names) > MAX_RECORDED:
+        raise ValueError(f"the annotation {key} names more than {MAX_RECORDED} kinds; remove those without a child")
+    return [kind for name in names if len(name) <= _MAX_NAME_LENGTH and (kind := _parse(name)) is not None]
+
+
+def record_text(kinds: Iterable[ResourceSelector]) -> str | None:
+    """Return the value of the annotation, or `None` if there is no kind."""
+    return " ".join(sorted(map(str, kinds))) or None
+
+
+def kind_of(resource: Resource) -> ResourceSelector:
+    """Return a resource as it is recorded: without a version, which an upgrade of its CRD may remove."""
+    return ResourceSelector(resource.plural, resource.group)
+
+
+@functools.lru_cache(maxsize=1024)
+def _parse(name: str) -> ResourceSelector | None:
+    plural, _, group = name.partition(".")
+    try:
+        ResourceSelector.parse(group, "v1", plural)  # only to check the syntax
+    except TypeError:
+        return None
+    return ResourceSelector(plural, group)

@@ -1,0 +1,69 @@
+"""Decide whether a handler's reads, and then its reconcile, fail because of a dynamic kind (rule 13.39)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from opkit._core.api.body import Raw
+from opkit._core.api.protocol import ClusterApi
+from opkit._core.api.resource import ResourceSelector
+from opkit._core.bounded_dict import BoundedDict
+from opkit._logging import get_logger
+from opkit._runtime.dynamic.kinds import DynamicKinds
+from opkit._runtime.dynamic.watch import DynamicWatch
+from opkit.errors import ApiError, NotSynced
+
+logger = get_logger("opkit.secondary")
+
+_MAX_REMEMBERED = 1000
+
+
+def check_read(dynamic: DynamicKinds, primary: Raw, selector: ResourceSelector, *, is_reconcile: bool) -> None:
+    """Raise `NotSynced` if `secondary()` would miss objects, because their kind is not watched."""
+    for need in dynamic.needs(primary):
+        if _may_hide(need.watch, selector, is_reconcile) and (error := dynamic.problem(primary, need)) is not None:
+            raise NotSynced(error.message)
+
+
+def _may_hide(watch: DynamicWatch, selector: ResourceSelector, is_reconcile: bool) -> bool:
+    if watch.is_uncertain:  # only discovery could tell a kind's name from its plural
+        return selector.group in (None, watch.kind.group)
+    if watch.reference is None:
+        return False  # its reader decides, and a kind that is not served has no children
+    if watch.reader is not None:
+        return selector.matches_kind(watch.reader.resource)
+    # A missing CRD must not block a deletion.
+    is_absent = watch.unserved is not None and watch.unserved.status == 404
+    return selector.may_equal(watch.kind) and (is_reconcile or not is_absent)
+
+
+def check_references(dynamic: DynamicKinds, primary: Raw) -> None:
+    """Raise `PermanentError` or `NotSynced` if a change of a referenced object would go unnoticed."""
+    for function in dynamic.references.values():
+        function.check(primary)
+    for need in dynamic.reference_needs(primary):
+        if (error := dynamic.problem(primary, need)) is not None:
+            raise NotSynced(error.message)
+
+
+class SpellingCheck:
+    """Look up the kinds that an object does not have, but that `secondary()` was asked for. That does no I/O itself."""
+
+    def __init__(self, server: ClusterApi) -> None:
+        self._server = server
+        self._accepted: BoundedDict[ResourceSelector, None] = BoundedDict(_MAX_REMEMBERED)
+
+    async def check(self, selectors: Iterable[ResourceSelector]) -> None:
+        """Raise `LookupError` for a kind that can't exist, and warn once about one whose CRD may come later."""
+        for selector in selectors:
+            if selector in self._accepted:
+                continue
+            try:
+                await self._server.resolve(selector)
+            except ApiError as error:
+                if error.status not in (400, 404):
+                    continue  # the next run checks again
+                if error.status == 400 or selector.group is None:
+                    raise LookupError(f"secondary() found nothing, because {error.message}") from None
+                logger.warning("secondary() finds nothing, because %s.", error.message)
+            self._accepted[selector] = None

@@ -1,0 +1,89 @@
+"""Link each dynamic kind to its controller while objects need it, and unlink it afterwards (rule 13.39)."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Callable, Iterable, Iterator
+
+from opkit._core.api.protocol import Topology
+from opkit._core.api.resource import ResourceSelector
+from opkit._registry.plan.parts import ANCHORS
+from opkit._runtime.cache.informer import Informer
+from opkit._runtime.dynamic.kinds import DynamicKinds
+from opkit._runtime.dynamic.watch import DynamicWatch
+from opkit._runtime.manager.links import Link, Linker
+from opkit._runtime.manager.served_resource import Controller, ServedResource
+from opkit.errors import ApiError
+
+_Wanted = tuple[ServedResource, Controller, DynamicKinds, DynamicWatch]
+
+
+class DynamicLinks:
+    """Follow one topology after another: `find`, then `connect`, and `settle` once the watches are adjusted."""
+
+    def __init__(self, linker: Linker, now: Callable[[], float]) -> None:
+        self._linker = linker
+        self._now = now
+        self._wanted: list[_Wanted] = []
+        self._links: dict[DynamicWatch, Link] = {}
+        self._obsolete: list[Link] = []
+
+    def find(self, primaries: Iterable[ServedResource], topology: Topology) -> list[ResourceSelector]:
+        """Note the kinds that discovery has looked up, and return them."""
+        self._wanted = [wanted for wanted in _all_wanted(primaries) if wanted[-1] in topology.answered]
+        return [watch.kind for *_, watch in self._wanted]
+
+    def connect(self, served_for: Callable[[ResourceSelector], ServedResource | None]) -> set[Informer]:
+        """Connect the new links, and return the informers of all that are needed."""
+        before, self._links = self._links, {}
+        for primary, controller, dynamic, watch in self._wanted:
+            secondary = served_for(watch.kind)
+            if secondary is None or (watch.reference is None and _is_named(controller, secondary)):
+                watch.reader = watch.progress = watch.count_children = None
+            elif watch in before and before[watch].secondary is secondary:
+                self._links[watch] = before.pop(watch)
+            else:
+                declared = watch.reference or controller.plan.owned_any
+                assert declared is not None
+                link = Link(
+                    controller, primary, secondary, declared.watch, declared.filters, watch.reference, is_dynamic=True
+                )
+                self._links[watch] = link
+                informer = self._linker.connect_dynamic(link, watch)
+                on_change: Callable[[], None] = functools.partial(dynamic.on_change, watch)
+                link.register(informer.progress.on_change, on_change)
+        self._obsolete += before.values()
+        return {link.secondary.caches.informers[link.options] for link in self._links.values()}
+
+    def settle(self, topology: Topology) -> None:
+        """Disconnect the obsolete links, free their caches, and tell each controller what discovery has found."""
+        for link in self._obsolete:
+            link.undo.close()
+            link.secondary.caches.remove_if_unused(link.options)
+        self._obsolete.clear()
+        for *_, dynamic, watch in self._wanted:
+            watch.is_looked_up = True
+            watch.unserved = _why_unserved(watch.kind, topology)
+            if watch.progress is not None and watch.progress.scopes != watch.scopes:
+                watch.started = self._now()
+            watch.scopes = watch.progress.scopes if watch.progress is not None else frozenset()
+            dynamic.on_change(watch)
+
+
+def _all_wanted(primaries: Iterable[ServedResource]) -> Iterator[_Wanted]:
+    for primary in primaries:
+        for controller in primary.controllers:
+            if (dynamic := controller.secondaries.dynamic) is not None:
+                yield from ((primary, controller, dynamic, watch) for watch in dynamic.watches.values())
+
+
+def _is_named(controller: Controller, secondary: ServedResource) -> bool:
+    return any(one != ANCHORS and one.resource.matches_kind(secondary.resource) for one in controller.plan.owned)
+
+
+def _why_unserved(kind: ResourceSelector, topology: Topology) -> ApiError | None:
+    if topology.resource_for(kind) is not None:
+        return None
+    if (reason := topology.unresolved.get(kind)) is None:
+        return ApiError("the server does not serve it; install its CRD, or correct its name and API group", status=404)
+    return ApiError(reason, status=503 if kind.group in topology.failed_groups else 400)
