@@ -321,7 +321,8 @@ class Reflector:
             self._problem = problem
             logger.debug("The watch of %s failed again: %s", self.scope, error)
             return
-        if self._backoff.failures < 2 and error.status not in _ADVICE and self._listed:
+        # A dynamic kind's CRD is often new, and the server then rejects the first list with 429.
+        if self._backoff.failures < 2 and error.status not in _ADVICE and (self._listed or self.is_dynamic):
             logger.debug("The watch of %s was interrupted: %s", self.scope, error)
             return
         self._reported, self._problem = error.status, problem

@@ -128,7 +128,8 @@ class KindRecord:
                 return None
             # No garbage collector would delete a child that is left in an unwatched namespace.
             outside = CrossNamespaceChildren(self._parent, self._executor)
-            return self._parent.crosses_namespaces and bool(await outside.list_everywhere(reader.resource))
+            has_outside = self._parent.crosses_namespaces and self._parent.resource.namespaced
+            return has_outside and bool(await outside.list_everywhere(reader.resource))
         except (NotSynced, Forbidden):
             self._dynamic.problem(owner, Need(watch, None))  # to try again once it is listed
             return None

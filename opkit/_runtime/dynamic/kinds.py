@@ -24,7 +24,7 @@ from opkit._runtime.dynamic.watch import DynamicWatch, Need
 from opkit._runtime.resource.object_reader import ObjectReader
 from opkit._runtime.resource.selection import ControllerSelector
 from opkit._runtime.scheduling.scheduler import Scheduler
-from opkit.errors import ApiError
+from opkit.errors import ApiError, Forbidden
 
 # Seconds for which an unused watch stays.
 _LINGER = 600.0
@@ -206,7 +206,11 @@ class DynamicKinds:
             return None
         self._note_waiting(identity(primary), need)
         message = f"{need.watch.kind} can't be watched: {cause.message}"
-        return ApiError.of(403, message=message) if cause.status == 403 else ApiError(message, status=cause.status)
+        if cause.status != 403:
+            return ApiError(message, status=cause.status)  # not `NotFound`, which would be about an object
+        if need.watch.reference is None:
+            message += ". Children also need get, create, patch and delete"
+        return Forbidden(message)
 
     def _cause(self, need: Need) -> ApiError | None:
         if not need.watch.is_looked_up:

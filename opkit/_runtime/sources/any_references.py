@@ -91,18 +91,17 @@ def _references_in(result: Any) -> Iterator[Mapping[str, Any]]:
     """Yield the object references in a result, as JSON. One with an empty name refers to nothing."""
     if isinstance(found := as_json(result), Mapping):
         if not all(isinstance(found.get(key), str | None) for key in ("name", "namespace")):
-            raise TypeError(f"the name and the namespace must be strings in {safe_repr(found)}")
+            raise TypeError("the name and the namespace of a reference must be strings")
         if found.get("name"):
             yield found
         elif found and "name" not in found:
-            raise TypeError(f'{safe_repr(found)} has no name; with "*", objects can only be referred to by name')
+            raise TypeError('a reference has no name; "*" supports no selectors')
     elif isinstance(found, Iterable) and not isinstance(found, str | bytes):
         for item in found:
             yield from _references_in(item)
     elif found is not None:
         raise TypeError(
-            'with "*", the function must return references with apiVersion, kind and name, and no bare names or '
-            f"selectors, not {safe_repr(result)}"
+            f'with "*", the function must return references with apiVersion, kind and name, not {safe_repr(result)}'
         )
 
 

@@ -70,6 +70,20 @@ def test_growth_measures_both_sizes(monkeypatch: pytest.MonkeyPatch) -> None:
     assert large == 10 * small > 0
 
 
+def test_a_fixed_size_holds_in_every_run(monkeypatch: pytest.MonkeyPatch) -> None:
+    sizes = []
+
+    async def result_of(*arguments):
+        sizes.append(arguments[-2])
+        return [dict.fromkeys(("requests", "objects", "cpu", "memory", "stall"), 1)] * 2
+
+    monkeypatch.setattr(growth, "SCENARIOS", {title: one for title, one in SCENARIOS.items() if one.has_fixed_size})
+    monkeypatch.setattr(growth, "result_of", result_of)
+    for options in (Options(), Options(full=True), Options(objects=1)):
+        asyncio.run(ROWS["growth"](options))
+    assert set(sizes) == {"5"}
+
+
 def test_samples_are_measured() -> None:
     pytest.importorskip("kubernetes", minversion="37")
     row = asyncio.run(ROWS["samples"](Options(changes=2, rounds=1)))

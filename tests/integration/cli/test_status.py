@@ -103,6 +103,12 @@ def test_longest_running_reconcile_is_listed_first():
     assert text.index("50 s  webapps     default/a") < text.index("30 s  webapps     default/b")
 
 
+def test_dynamic_watches_are_listed():
+    stream = {"listed": True, "silent_for": 1.0, "silent": False, "failures": 0, "problem": None}
+    streams = [{**stream, "stream": "pods.v1", "dynamic": True}, {**stream, "stream": "webapps", "dynamic": False}]
+    assert 'Watches for "*":\npods.v1' in status_sections({**FOUND, "streams": streams})
+
+
 def test_readiness_lag_watch_and_poll_problems_are_shown():
     operator = {**OPERATOR, "ready": False, "phase": "listing", "reason": "not listed yet: pods.v1", "lag": 3.0}
     streams = [

@@ -6,7 +6,7 @@ import dataclasses
 import pytest
 
 from opkit._client.discovery import Discovery, GroupResources
-from opkit._core.api.protocol import Mark
+from opkit._core.api.protocol import Lookups, Mark
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit.errors import ApiError, Forbidden, NotFound, Unreachable
 from opkit.testing._virtual_time import VirtualLoop
@@ -128,13 +128,16 @@ class Scenario:
         self.server = Server(loop)
         self.discovery = Discovery(self.server)
         self.topologies = []
+        self.lookups = Lookups()
 
     def follow(self, *selectors, clusterwide=True, patterns=frozenset()):
         async def run():
             pause = 0.5
             while True:  # retry as the real callers do
                 try:
-                    async for topology in self.discovery.topology(frozenset(selectors), patterns, clusterwide):
+                    async for topology in self.discovery.topology(
+                        frozenset(selectors), patterns, clusterwide, self.lookups
+                    ):
                         self.topologies.append(topology)
                 except ApiError:
                     await asyncio.sleep(pause)
@@ -500,3 +503,60 @@ def test_a_known_kind_that_discovery_omits_is_checked_against_its_crd(scenario, 
     with pytest.raises(ApiError) as raised:
         scenario.loop.run_until_complete(scenario.discovery.resolve(FLOATING))
     assert raised.value.status == status
+
+
+@pytest.mark.rule("13.39")
+def test_a_lookup_scans_only_its_own_group_and_then_follows_its_crd(scenario):
+    one = scenario.follow(OTHER)
+    one.go(100)
+    one.server.asked.clear()
+    one.lookups.add("first", FLOATING)
+    one.go(0)
+    one.lookups.add("second", NAMED)
+    one.go(100)
+    assert [what for what, _ in one.server.asked] == ["example.com"]
+    assert one.topologies[-1].answered == {"first", "second"}
+
+    one.server.change(**{"example.com": [OLD, V2]})
+    one.go(1)
+    assert one.last["webs.example.com"] == "webs.v2.example.com"
+    one.lookups.remove("first")
+    one.go(0)
+    assert "webs.example.com" not in one.last
+
+
+@pytest.mark.rule("13.39")
+def test_a_lookup_whose_group_hangs_delays_nothing_else(scenario, mocker):
+    one, scan = scenario.follow(FLOATING), scenario.server.scan
+
+    async def hang_or_scan(group):
+        if group == "slow.com":
+            await asyncio.sleep(15)
+            raise ApiError("no response", status=504)
+        return await scan(group)
+
+    mocker.patch.object(one.server, "scan", hang_or_scan)
+    slow = ResourceSelector("things", "slow.com")
+    one.lookups.add("slow", slow)
+    one.go(1)
+    one.lookups.add("other", OTHER)
+    one.server.change(**{"example.com": [OLD, V2]})
+    one.go(1)
+    assert one.last == {"webs.example.com": "webs.v2.example.com", "others.v1.other.com": "others.v1.other.com"}
+    assert one.topologies[-1].answered == {"other"}
+
+    one.go(15)
+    one.server.change()
+    one.go(1)
+    assert "discovery failed" in one.topologies[-1].unresolved[slow] and "slow.com" in one.topologies[-1].failed_groups
+
+
+def test_a_lookup_is_polled_for_without_a_crd_event(scenario):
+    one = scenario.follow(OTHER)
+    one.go(100)
+    one.server.found["example.com"] = []
+    one.lookups.add("late", FLOATING)
+    one.go(1)
+    one.server.found["example.com"] = [V1]
+    one.go(30)
+    assert "webs.example.com" in one.last
