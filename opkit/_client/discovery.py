@@ -440,8 +440,8 @@ class Discovery:
         return self._failed | self._incomplete_groups()
 
     def _is_known(self, selector: ResourceSelector) -> bool:
-        """Return whether the last scan of a resource's group has found it."""
-        return bool(selector.select(self._known.get(selector.group or "", ())))
+        """Return whether the last scan of a resource's group has found it, and is still current."""
+        return selector.group not in self._stale and bool(selector.select(self._known.get(selector.group or "", ())))
 
     def _must_poll(self, selectors: Iterable[ResourceSelector]) -> bool:
         """

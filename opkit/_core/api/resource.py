@@ -55,7 +55,7 @@ class Resource:
         """Return `plural.group`, which is the same for all versions."""
         return f"{self.plural}.{self.group}" if self.group else self.plural
 
-    @property
+    @functools.cached_property
     def shape(self) -> tuple[object, ...]:
         """Return all fields, including the discovery details that equality ignores."""
         return tuple(getattr(self, field.name) for field in dataclasses.fields(self))

@@ -18,6 +18,7 @@ from typing import Any, Literal
 
 from opkit._client.transport.retries import has_unknown_outcome
 from opkit._core.api.body import Raw, finalizers, identity, is_deleting, metadata, reference
+from opkit._core.api.children import annotation_of
 from opkit._core.api.marks import ANCHOR_LABEL, OWNER_LABEL
 from opkit._core.api.namespace_patterns import matches
 from opkit._core.api.owner_references import reference_to, references_of
@@ -264,7 +265,7 @@ class CrossNamespaceChildren:
         """Delete the cross-namespace children, or orphan them in an orphan deletion."""
         if not is_deleting(self._owner) or not (self._parent.crosses_namespaces and self._parent.resource.namespaced):
             return  # for example, it has only left a selector
-        await self._warn_without_record()
+        await self.warn_without_record()
         failures = Failures(is_enabled=True)
         children, is_complete = await self._list(failures)
         propagation = await self.read_propagation(
@@ -340,13 +341,18 @@ class CrossNamespaceChildren:
                 yield from recorded_kinds(body, dynamic.record_key)
             yield from dynamic.kinds_with_children(identity(self._owner))
 
-    async def _warn_without_record(self) -> None:
-        if self._parent.dynamic and not any(self._dynamic_kinds()) and await self.has_cached_anchor():
+    async def warn_without_record(self) -> None:
+        """Warn if the anchor shows that the owner has had cross-namespace children, but their kinds are unknown."""
+        parent = self._parent
+        if not (parent.dynamic and parent.crosses_namespaces and parent.resource.namespaced):
+            return
+        key = parent.dynamic[0].record_key
+        if annotation_of(parent.dynamic[0].newest(self._owner), key) is None and await self.has_cached_anchor():
             logger.warning(
-                "%s lacks the annotation %s, so any children outside its namespace whose kinds are not named in owns= "
-                "are left behind. You can find them by the label %s.",
+                "%s lacks the annotation %s, so children outside its namespace may be left behind, unless owns= names "
+                "their kind or the handler lists it. You can find them by the label %s.",
                 reference(self._owner),
-                self._parent.dynamic[0].record_key,
+                key,
                 self._label_selector,
             )
 

@@ -10,21 +10,19 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Collection, Iterable
 
-from opkit._core.api.body import Raw, identity, metadata
+from opkit._core.api.body import Raw, finalizers, identity, metadata
 from opkit._core.api.protocol import optional_request
 from opkit._core.api.resource import CRDS, Resource, ResourceSelector
 from opkit._registry.plan.parts import ANCHORS
 from opkit._runtime.children.cross_namespace import CrossNamespaceChildren
 from opkit._runtime.children.definitions import Definitions
 from opkit._runtime.children.executor import Executor
-from opkit._runtime.children.marks import Relation, read_marks
+from opkit._runtime.children.own_finalizers import finalizer_name
 from opkit._runtime.children.parent import Parent
 from opkit._runtime.children.targets import selector_of_kind
 from opkit._runtime.dynamic.kinds import DynamicKinds
-from opkit._runtime.dynamic.record import MAX_KINDS, MAX_RECORDED, kind_of, record_text, recorded_kinds
+from opkit._runtime.dynamic.record import MAX_KINDS, kind_of
 from opkit._runtime.dynamic.watch import DynamicWatch, Need
-from opkit._runtime.writer import finalizer_list
-from opkit._runtime.writer.annotation_patch import annotating
 from opkit._runtime.writer.writer import ObjectGone
 from opkit.errors import ApiError, Forbidden, NotFound, NotSynced
 
@@ -37,6 +35,7 @@ class KindRecord:
         self._owner = parent.raw
         self._dynamic = dynamic
         self._executor = executor
+        self._outside = CrossNamespaceChildren(parent, executor)
         self._types: set[tuple[str, str]] = set()
         self._listed: set[ResourceSelector] = set()
         if parent.is_reconciling:
@@ -62,6 +61,7 @@ class KindRecord:
                 f"cluster.sync(): the children have {len(self._types)} kinds, but an object can own at most "
                 f"{MAX_KINDS}; divide them among several objects"
             )
+        await self._outside.warn_without_record()
         known, server = self._executor.state.resources, self._executor.server
         with contextlib.suppress(ApiError):
             await self.watch([known.get(one) or await server.resolve(selector_of_kind(*one)) for one in types])
@@ -75,7 +75,8 @@ class KindRecord:
     def note_missing(self, manifest: Raw) -> None:
         """Have the owner reconciled once the API server serves the kind of a manifest."""
         selector = selector_of_kind(manifest["apiVersion"], manifest["kind"])
-        self._dynamic.await_kind(identity(self._owner), ResourceSelector(selector.name, selector.group))
+        if "." in (selector.group or ""):  # as in the group of every CRD
+            self._dynamic.await_kind(identity(self._owner), selector)
 
     def check(self, resource: Resource, manifest: Raw) -> None:
         """Raise `ApiError` for a child that could be neither repaired nor pruned."""
@@ -103,36 +104,37 @@ class KindRecord:
             return True  # a delete handler may still write a retained child
 
     async def _settle(self) -> None:
-        """After a successful reconcile, record exactly those unlisted kinds that may still have children."""
-        watches = [need.watch for need in self._dynamic.child_needs(self._owner)]
-        found = {watch.kind: await self._has_children(watch) for watch in watches if watch.kind not in self._listed}
+        """After a successful reconcile, remove the unlisted kinds that certainly have no child."""
+        unlisted = [
+            need.watch for need in self._dynamic.child_needs(self._owner) if need.watch.kind not in self._listed
+        ]
+        if not unlisted:
+            return
+        # Also the caches of other controllers, which may see further namespaces.
+        in_use = self._dynamic.kinds_with_children(identity(self._owner))
+        removed = [watch.kind for watch in unlisted if watch.kind not in in_use and await self._has_no_child(watch)]
         with contextlib.suppress(ObjectGone):
-            await self._change(
-                added=[kind for kind, has_children in found.items() if has_children],
-                removed=[kind for kind, has_children in found.items() if has_children is False],
-            )
+            await self._change((), removed)
 
-    async def _has_children(self, watch: DynamicWatch) -> bool | None:
-        """Return whether the owner has a child of a kind, or `None` if that is unknown."""
-        owner, reader, operator = self._owner, watch.reader, self._executor.state.author.operator
+    async def _has_no_child(self, watch: DynamicWatch) -> bool:
+        owner, reader = self._owner, watch.reader
         if watch.unserved is not None and not watch.is_uncertain:
-            return None if watch.unserved.status == 404 and await self._has_crd(watch.kind) else False
+            return watch.unserved.status != 404 or not await self._has_crd(watch.kind)
         if reader is None:
-            return None
+            return False
+        if kind_of(reader.resource) != watch.kind and kind_of(reader.resource) in self._listed:
+            return True  # another name for a recorded kind
         try:
             if reader.needs_refresh(owner):
                 await reader.refresh(owner)
-            if any(read_marks(child, operator, owner).synced_for is not Relation.NONE for child in reader.read(owner)):
-                return True
-            if reader.omission(owner) is not None:
-                return None
+            if reader.read(owner) or reader.omission(owner) is not None:
+                return False
             # No garbage collector would delete a child that is left in an unwatched namespace.
-            outside = CrossNamespaceChildren(self._parent, self._executor)
-            has_outside = self._parent.crosses_namespaces and self._parent.resource.namespaced
-            return has_outside and bool(await outside.list_everywhere(reader.resource))
+            has_outside = finalizer_name(self._executor.state.author.operator) in finalizers(owner)
+            return not (has_outside and await self._outside.list_everywhere(reader.resource))
         except (NotSynced, Forbidden):
             self._dynamic.problem(owner, Need(watch, None))  # to try again once it is listed
-            return None
+            return False
 
     async def _has_crd(self, kind: ResourceSelector) -> bool:
         """Return whether a kind that discovery omits has a CRD, as it can on an API server that is starting."""
@@ -144,19 +146,6 @@ class KindRecord:
         return True
 
     async def _change(self, added: Collection[ResourceSelector], removed: Collection[ResourceSelector] = ()) -> bool:
-        """Patch the owner if its record needs that, and return whether so. Raises `ValueError` for too many kinds."""
-        key, writer, resource = self._dynamic.record_key, self._executor.writer, self._parent.resource
-
-        def patch_of(body: Raw) -> list[Raw] | None:
-            before = set(recorded_kinds(body, key))
-            after = before.union(added).difference(removed)
-            if len(after) > MAX_RECORDED:
-                raise ValueError(
-                    f"cluster.sync(): more than {MAX_RECORDED} kinds have or would get children; first list fewer "
-                    "kinds, so that the old children are pruned"
-                )
-            return None if after == before else annotating(body, key, record_text(after))
-
+        """Patch the owner if its record needs that, and return whether so."""
         cached = self._dynamic.newest(self._owner)
-        changed = await finalizer_list.change(writer, resource, cached, patch_of, self._parent.finalizer_manager)
-        return changed is not cached
+        return await self._dynamic.change_record(self._executor.writer, cached, added, removed) is not cached

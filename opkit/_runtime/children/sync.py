@@ -260,7 +260,7 @@ class ChildSync:
             listed = Definitions()
             for entry in self._manifests:
                 listed.add(entry.manifest)
-            if error.status == 404 and self._kinds is not None:
+            if error.status in (400, 404) and self._kinds is not None:
                 self._kinds.note_missing(manifest)
             if error.status not in (400, 404) or listed.of(manifest) is None:
                 raise

@@ -7,6 +7,8 @@ is being deleted, it runs the finalizers instead. It returns a report, and leave
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
+
 from opkit._core.api.body import Raw, is_deleting
 from opkit._core.api.watch import keeps_metadata
 from opkit._core.reconcile.report import Report, failed_request, skipped
@@ -34,8 +36,10 @@ class Reconciler:
         calls: HandlerCalls,
         finalizer_calls: FinalizerCalls,
         terminating: TerminatingRuns | None,
+        restore_record: Callable[[Raw], Awaitable[Raw]] | None,
         auto_attach: bool,
     ) -> None:
+        """Create the reconciler. `restore_record` repairs the record of kinds, if the controller has a `"*"`."""
         self._selector = selector
         self._selection = selection
         self._current = current
@@ -43,6 +47,7 @@ class Reconciler:
         self._calls = calls
         self._finalizer_calls = finalizer_calls
         self._terminating = terminating
+        self._restore_record = restore_record
         self._attaches = auto_attach and bool(finalizers.declared)  # most controllers have none
 
     async def reconcile(self, request: Request) -> Report:
@@ -60,6 +65,8 @@ class Reconciler:
                     raise ObjectGone.was(raw)
                 raw = newest
             raw = await self._current.of(raw)
+            if self._restore_record is not None and not is_deleting(raw):
+                raw = await self._restore_record(raw)
         except ObjectGone:
             return skipped("the object is gone")
         except ApiError as error:

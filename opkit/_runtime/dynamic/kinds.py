@@ -9,27 +9,29 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping
 from typing import Protocol
 
 from opkit._core.api.body import Raw, identity, metadata
-from opkit._core.api.protocol import Lookups
-from opkit._core.api.resource import Resource, ResourceSelector
+from opkit._core.api.resource import Resource, ResourceSelector, TrackedResource
 from opkit._core.reconcile.triggers import Trigger
 from opkit._core.timing.clock import Clock
 from opkit._registry.plan.parts import ControllerPlan, Reference
 from opkit._runtime.cache.progress import Scope
-from opkit._runtime.dynamic.record import record_key, recorded_kinds
-from opkit._runtime.dynamic.watch import DynamicWatch, Need
+from opkit._runtime.dynamic.record import record_key, recorded_kinds, recording
+from opkit._runtime.dynamic.watch import DynamicWatch, DynamicWatches, Need
 from opkit._runtime.resource.object_reader import ObjectReader
 from opkit._runtime.resource.selection import ControllerSelector
 from opkit._runtime.scheduling.scheduler import Scheduler
+from opkit._runtime.writer import finalizer_list
+from opkit._runtime.writer.writer import Writer
 from opkit.errors import ApiError, Forbidden
 
 # Seconds for which an unused watch stays.
 _LINGER = 600.0
 
-# Seconds from the start of a watch until which runs wait for its list: with a worker, and then in the queue.
+# Seconds from the start of a watch until which its list is awaited: by an active run, and by one in the queue.
 _WAIT_IN_RUN = 2.0
 _WAIT_IN_QUEUE = 30.0
 
@@ -56,7 +58,8 @@ class DynamicKinds:
         *,
         selector: ControllerSelector,
         scheduler: Scheduler,
-        lookups: Lookups,
+        resource: TrackedResource,
+        all_watches: DynamicWatches,
         clock: Clock,
         operator: str,
     ) -> None:
@@ -66,7 +69,9 @@ class DynamicKinds:
         self.watches: dict[tuple[Reference | None, ResourceSelector], DynamicWatch] = {}
         self._selector = selector
         self._scheduler = scheduler
-        self._lookups = lookups
+        self._resource = resource
+        self._all_watches = all_watches
+        self.kinds_with_children = all_watches.kinds_with_children
         self._clock = clock
         self._used: dict[str, list[DynamicWatch]] = {}
         """By UID: the watches that a cached object needs."""
@@ -98,7 +103,7 @@ class DynamicKinds:
         if (watch := self.watches.get((reference, kind))) is None:
             now = self._clock.now()
             watch = self.watches[reference, kind] = DynamicWatch(reference, kind, started=now, last_used=now)
-            self._lookups.add(watch, kind)
+            self._all_watches.add(watch, kind)
         if not watch.users:
             self._keep(watch)
         return watch
@@ -115,7 +120,7 @@ class DynamicKinds:
             watch.expiry = self._clock.call_at(watch.last_used + _LINGER, self._expire, watch, watch.last_used)
         else:
             del self.watches[watch.reference, watch.kind]
-            self._lookups.remove(watch)
+            self._all_watches.remove(watch)
 
     def _declared_needs(self, primary: Raw) -> Iterator[Need]:
         yield from self._child_needs(primary, self._recorded(primary))
@@ -155,9 +160,25 @@ class DynamicKinds:
         """Return the newest known body of an object."""
         return self._selector.store.get(identity(primary)) or primary
 
-    def kinds_with_children(self, uid: str) -> list[ResourceSelector]:
-        """Return the kinds whose caches show a child of an object, whatever its record says."""
-        return [one.kind for one in self.watches.values() if one.count_children is not None and one.count_children(uid)]
+    async def change_record(
+        self,
+        writer: Writer,
+        owner: Raw,
+        added: Collection[ResourceSelector],
+        removed: Collection[ResourceSelector] = (),
+    ) -> Raw:
+        """Patch an owner if its record needs that, and return its body. Raises `ValueError` for too many kinds."""
+        patch_of = functools.partial(recording, key=self.record_key, added=added, removed=removed)
+        return await finalizer_list.change(
+            writer, self._resource.current, owner, patch_of, self._selector.finalizer_manager
+        )
+
+    async def restore_record(self, writer: Writer, owner: Raw) -> Raw:
+        """Record the kinds of an owner's cached children, in case another client has removed them."""
+        if self.plan.owned_any and (kinds := self.kinds_with_children(identity(owner))):
+            with contextlib.suppress(ValueError):  # `sync` reports it
+                return await self.change_record(writer, owner, kinds)
+        return owner
 
     def hold(self, uid: str, kinds: Collection[ResourceSelector]) -> None:
         """Count further kinds among those of an object's children, until `release`."""
@@ -189,12 +210,11 @@ class DynamicKinds:
                         while self._is_pending(need):
                             await need.watch.changed.wait()
 
-    async def end_of_wait(self, primary: Raw) -> float | None:
+    def end_of_wait(self, primary: Raw) -> float | None:
         """Return the time until which an object's run should wait for lists. It is queued again when they end."""
         if not self._scheduler.runs_here:
             return None
-        await self.wait(needs := self.needs(primary))
-        for need in filter(self._is_pending, needs):
+        for need in filter(self._is_pending, self.needs(primary)):
             if (end := need.watch.started + _WAIT_IN_QUEUE) > self._clock.now():
                 self._note_waiting(identity(primary), need)
                 return end
@@ -222,7 +242,7 @@ class DynamicKinds:
         return None
 
     def await_kind(self, uid: str, kind: ResourceSelector) -> None:
-        """Reconcile an object once a kind of children, which the API server does not serve, is watched."""
+        """Reconcile an object once the API server serves the kind and version of a child."""
         if self._scheduler.runs_here:
             self.watch_of(kind).waiting.setdefault(uid, {})[None] = False
 

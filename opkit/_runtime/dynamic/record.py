@@ -1,15 +1,16 @@
-"""Read and format the annotation in which an owner records the kinds of its children (rule 13.36). No I/O."""
+"""Read and change the annotation in which an owner records the kinds of its children (rule 13.36). No I/O."""
 
 from __future__ import annotations
 
 import functools
-from collections.abc import Iterable
+from collections.abc import Collection
 
-from opkit._core.api.body import Raw
+from opkit._core.api.body import Raw, finalizers
 from opkit._core.api.children import annotation_of
 from opkit._core.api.marks import KINDS_PREFIX
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.config.operator_name import dns_label
+from opkit._runtime.writer.annotation_patch import annotating
 
 MAX_KINDS = 100
 """The limit on the kinds of one object's children, and on those in the result of one references function."""
@@ -34,9 +35,20 @@ def recorded_kinds(owner: Raw, key: str) -> list[ResourceSelector]:
     return [kind for name in names if len(name) <= _MAX_NAME_LENGTH and (kind := _parse(name)) is not None]
 
 
-def record_text(kinds: Iterable[ResourceSelector]) -> str | None:
-    """Return the value of the annotation, or `None` if there is no kind."""
-    return " ".join(sorted(map(str, kinds))) or None
+def recording(
+    owner: Raw, key: str, added: Collection[ResourceSelector], removed: Collection[ResourceSelector] = ()
+) -> list[Raw] | None:
+    """Return the JSON patch for a change of the record, or `None` if it needs none. Raises `ValueError`."""
+    before = set(recorded_kinds(owner, key))
+    after = before.union(added).difference(removed)
+    if len(after) > MAX_RECORDED:
+        raise ValueError(
+            f"the annotation {key} would name more than {MAX_RECORDED} kinds; first list fewer, so that the old "
+            "children are pruned, or remove the kinds without a child from it"
+        )
+    # An empty value tells a finalizer that the record was not lost.
+    text = " ".join(sorted(map(str, after))) if after or finalizers(owner) else None
+    return None if after == before else annotating(owner, key, text)
 
 
 def kind_of(resource: Resource) -> ResourceSelector:

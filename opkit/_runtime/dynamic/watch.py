@@ -1,4 +1,4 @@
-"""Describe the state of one controller's watch of a dynamic kind."""
+"""Describe the state of the watches of dynamic kinds. Each belongs to one controller."""
 
 from __future__ import annotations
 
@@ -7,9 +7,11 @@ import dataclasses
 from collections.abc import Callable
 from typing import NamedTuple
 
+from opkit._core.api.protocol import Lookups
 from opkit._core.api.resource import ResourceSelector
 from opkit._registry.plan.parts import Reference
 from opkit._runtime.cache.progress import Scope, WatchProgress
+from opkit._runtime.dynamic.record import kind_of
 from opkit._runtime.resource.object_reader import ObjectReader
 from opkit.errors import ApiError
 
@@ -34,7 +36,7 @@ class DynamicWatch:
     unserved: ApiError | None = None
     """Why the kind has no watch: status 404 if its CRD is missing, 503 if discovery fails, and otherwise 400."""
     reader: ObjectReader | None = None
-    """The reader of the cache. A kind that `owns=` also names has none here."""
+    """The reader of the cache. A kind that `owns=` also names has none here, nor has one that is only awaited."""
     progress: WatchProgress | None = None
     scopes: frozenset[Scope] = frozenset()
     count_children: Callable[[str], int] | None = None
@@ -44,6 +46,11 @@ class DynamicWatch:
     def is_uncertain(self) -> bool:
         """Return whether it is unknown if the API server has the kind."""
         return not self.is_looked_up or (self.unserved is not None and self.unserved.status == 503)
+
+    @property
+    def is_only_awaited(self) -> bool:
+        """Return whether this only tells when the server has a manifest's kind. Children are watched in any version."""
+        return self.reference is None and self.kind.version is not None
 
     def list_errors(self, namespace: Scope) -> list[ApiError | None]:
         """Return the last error of each unfinished list that covers a namespace, or with `None` of all."""
@@ -55,6 +62,18 @@ class DynamicWatch:
     def is_listing(self, namespace: Scope) -> bool:
         """Return whether a list is unfinished, and not for lack of a permission."""
         return any(error is None or error.status != 403 for error in self.list_errors(namespace))
+
+
+class DynamicWatches(Lookups):
+    """Hold the watches of all controllers, as the keys of the lookups that API discovery answers."""
+
+    def kinds_with_children(self, uid: str) -> list[ResourceSelector]:
+        """Return the kinds whose caches show a child of an object, whatever its record says."""
+        return [
+            kind_of(watch.reader.resource)
+            for watch in self.selectors
+            if isinstance(watch, DynamicWatch) and watch.reader and watch.count_children and watch.count_children(uid)
+        ]
 
 
 class Need(NamedTuple):

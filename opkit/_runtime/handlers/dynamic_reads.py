@@ -2,20 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable
 
 from opkit._core.api.body import Raw
 from opkit._core.api.protocol import ClusterApi
-from opkit._core.api.resource import ResourceSelector
+from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.bounded_dict import BoundedDict
 from opkit._logging import get_logger
 from opkit._runtime.dynamic.kinds import DynamicKinds
 from opkit._runtime.dynamic.watch import DynamicWatch
+from opkit._runtime.resource.object_reader import ObjectReader
 from opkit.errors import ApiError, NotSynced
 
 logger = get_logger("opkit.secondary")
 
 _MAX_REMEMBERED = 1000
+
+Replay = Callable[[list[ObjectReader]], None]
+"""A function that records an earlier read for these readers, so that a child that it has missed gets a run (13.4)."""
 
 
 def check_read(dynamic: DynamicKinds, primary: Raw, selector: ResourceSelector, *, is_reconcile: bool) -> None:
@@ -46,16 +50,31 @@ def check_references(dynamic: DynamicKinds, primary: Raw) -> None:
             raise NotSynced(error.message)
 
 
-class SpellingCheck:
-    """Look up the kinds that an object does not have, but that `secondary()` was asked for. That does no I/O itself."""
+class UnwatchedReads:
+    """Remember a run's reads of kinds that its object does not have, or not yet."""
 
     def __init__(self, server: ClusterApi) -> None:
         self._server = server
         self._accepted: BoundedDict[ResourceSelector, None] = BoundedDict(_MAX_REMEMBERED)
+        self._reads: dict[str, dict[ResourceSelector, list[Replay]]] = {}
 
-    async def check(self, selectors: Iterable[ResourceSelector]) -> None:
+    def add(self, uid: str, selector: ResourceSelector, replay: Replay) -> None:
+        """Record a read."""
+        self._reads.setdefault(uid, {}).setdefault(selector, []).append(replay)
+
+    def replay(self, uid: str, resource: Resource, readers: list[ObjectReader]) -> None:
+        """Report the reads of a kind that has got its readers since."""
+        for selector, replays in self._reads.get(uid, {}).items():
+            while replays and selector.matches_kind(resource):
+                replays.pop()(readers)
+
+    def release(self, uid: str) -> None:
+        """Drop the reads of one handler call."""
+        self._reads.pop(uid, None)
+
+    async def check_spelling(self, uid: str) -> None:
         """Raise `LookupError` for a kind that can't exist, and warn once about one whose CRD may come later."""
-        for selector in selectors:
+        for selector in list(self._reads.get(uid, ())):
             if selector in self._accepted:
                 continue
             try:

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from opkit._core.api.body import Raw, identity
-from opkit._core.api.protocol import ClusterApi, Lookups
+from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import TrackedResource
 from opkit._core.config.defaults import DefaultsInEffect
 from opkit._core.config.settings import Settings
@@ -24,6 +24,7 @@ from opkit._registry.plan.parts import Handler
 from opkit._runtime.cache.bodies import Budget
 from opkit._runtime.cache.store import new_budget
 from opkit._runtime.children.state import ChildrenState
+from opkit._runtime.dynamic.watch import DynamicWatches
 from opkit._runtime.external.state import ExternalState
 from opkit._runtime.handlers.invoker import Invoker, in_loop_thread, wait_for
 from opkit._runtime.handlers.run import ObjectSource, current_run
@@ -72,8 +73,7 @@ class Runtime:
     defaults: DefaultsInEffect = dataclasses.field(default_factory=DefaultsInEffect)
     cache_budget: Budget = dataclasses.field(default_factory=new_budget)
     switches: Switches = dataclasses.field(default_factory=Switches)
-    lookups: Lookups = dataclasses.field(default_factory=Lookups)
-    """The dynamic kinds of all controllers, which API discovery follows."""
+    dynamic_watches: DynamicWatches = dataclasses.field(default_factory=DynamicWatches)
     external: ExternalState = dataclasses.field(init=False)
     _client_writes: collections.deque[tuple[ClientWrite, WrittenBy | None]] = dataclasses.field(
         default_factory=collections.deque

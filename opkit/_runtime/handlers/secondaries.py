@@ -13,8 +13,9 @@ from typing import Any, NamedTuple, cast
 
 import msgspec
 
-from opkit._core.api.body import Body, Raw, identity, metadata, reference
-from opkit._core.api.marks import OWNER_LABEL
+from opkit._core.api.body import Body, Raw, identity, is_deleting, metadata, reference
+from opkit._core.api.marks import ANCHOR_LABEL, GROUP_LABEL, OWNER_LABEL
+from opkit._core.api.owner_references import reference_to
 from opkit._core.api.protocol import Topology
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.api.watch import EVERYTHING, MetadataBody, Watch, WatchOptions, name_parts
@@ -30,7 +31,8 @@ from opkit._runtime.apply.no_op_applies import OwnedCache
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.cache.store import Store, WrittenBy
 from opkit._runtime.dynamic.kinds import DynamicKinds
-from opkit._runtime.handlers.dynamic_reads import SpellingCheck, check_read, check_references
+from opkit._runtime.dynamic.record import kind_of
+from opkit._runtime.handlers.dynamic_reads import UnwatchedReads, check_read, check_references
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.handlers.values import Secondary
 from opkit._runtime.observers.observer import Write
@@ -105,9 +107,7 @@ class Secondaries:
         self._readers: list[ObjectReader] = []
         self._named_readers: list[ObjectReader] = []
         """The readers that apply to every object. Those of a dynamic kind apply only to the objects that need it."""
-        self._unmatched: dict[str, dict[ResourceSelector, None]] = {}
-        """By the UID of each object being handled: the kinds that `secondary()` was asked for, and that it lacks."""
-        self._spelling = SpellingCheck(runtime.cluster)
+        self._unwatched_reads = UnwatchedReads(runtime.cluster)
         self.owned_caches: dict[tuple[str, str], list[OwnedCache]] = {}
         """By group and plural: the caches that can show that an apply would change nothing."""
         self._unserved: dict[ResourceSelector, str | None] = {}
@@ -179,7 +179,8 @@ class Secondaries:
         problems = self._unrefreshed[identity(primary)] = {}
         for member in self._visible_to(handlers[0]):
             if (dynamic := member.dynamic) is not None:
-                dynamic.hold(identity(primary), dynamic.kinds_with_children(identity(primary)))
+                if handlers[0] is not self._plan.reconcile or is_deleting(primary):  # its record was not restored
+                    dynamic.hold(identity(primary), dynamic.kinds_with_children(identity(primary)))
                 await dynamic.wait(dynamic.needs(primary))
             for reader in member._readers_of(primary):
                 if not reader.is_owned:
@@ -201,7 +202,7 @@ class Secondaries:
         if (settle := self.dynamic.after_success.get(identity(primary))) is not None:
             await settle()
         check_references(self.dynamic, primary)
-        await self._spelling.check(list(self._unmatched.get(identity(primary), ())))
+        await self._unwatched_reads.check_spelling(identity(primary))
 
     def release(self, primary: Raw, handler: Handler) -> None:
         """Drop what `prepare` has listed for a handler call."""
@@ -212,7 +213,7 @@ class Secondaries:
         for member in self._visible_to(handler):
             if member.dynamic is not None:
                 member.dynamic.release(uid)
-                self._unmatched.pop(uid, None)
+                self._unwatched_reads.release(uid)
             for reader in member._readers:
                 reader.release(uid)
         if uid not in self._store:
@@ -262,6 +263,13 @@ class Secondaries:
         """Record the result of a handler's `cluster.get` or `cluster.list`."""
         readers = [reader for reader in self._readers if reader.resource.kind_key == resource.kind_key]
         self._note_read(primary, readers, query, found)
+        if self._plan.owned_any and not any(reader.is_owned for reader in readers):
+            self._note_unwatched_read(primary, kind_of(resource), query, found)
+
+    def _note_unwatched_read(self, primary: Raw, kind: ResourceSelector, query: Query, found: Iterable[Raw]) -> None:
+        if identity(primary) in self._unrefreshed:  # a task that a handler has started may read after `release`
+            replay = functools.partial(self._note_read, primary, query=query, found=list(found))
+            self._unwatched_reads.add(identity(primary), kind, replay)
 
     def _note_read(self, primary: Raw, readers: Iterable[ObjectReader], query: Query, found: Iterable[Raw]) -> None:
         if self._runtime.settings.queue.role is Role.WORK:
@@ -365,6 +373,9 @@ class Secondaries:
     ) -> list[Body]:
         self._runtime.flush_client_writes()  # an async handler may not have yielded since its write
         readers = self._readers_for(resource, primary, handler)
+        if self.dynamic is not None and not readers:
+            query = Query(namespace, None if child is _ALL else child)
+            self._note_unwatched_read(primary, selector_of(name_parts(resource)), query, ())
         if source is not None and readers:
             readers = _from_source(readers, source)
         if len(readers) > 1 and child is not _ALL and namespace is None:
@@ -435,8 +446,6 @@ class Secondaries:
                 raise _not_watched(self._plan.name, resource, available, reasons)
             for function in (function for one in dynamic for function in one.references.values()):
                 function.check(primary)
-            if identity(primary) in self._unrefreshed:
-                self._unmatched.setdefault(identity(primary), {})[selector] = None
         for kind in unserved:
             if (reason := reasons[kind]) is not None:
                 self._retry(identity(primary), is_timed=False)
@@ -489,14 +498,18 @@ class Secondaries:
         for reader in readers:
             reader.on_write(write, response, primary)
         if response is not None and _may_add_child(write):
-            self._warn_if_hidden(readers, response)
+            self._warn_if_hidden(readers, write.resource, response, primary)
             if written_by is not None and written_by[0] == self._scheduler.full_name:
+                self._unwatched_reads.replay(written_by[1], write.resource, readers)
                 self.follow_ups.note_written(written_by[1], write.resource, response)
         elif write.verb == "delete" and uid is not None and uid in self._unrefreshed:
             self.follow_ups.note_deleted(uid)
 
-    def _warn_if_hidden(self, readers: list[ObjectReader], raw: Raw) -> None:
+    def _warn_if_hidden(self, readers: list[ObjectReader], resource: Resource, raw: Raw, uid: str | None) -> None:
         """Warn once per resource about a written child that the selectors of all its watches exclude."""
+        if self._plan.owned_any and not self._plan.names_kind(resource):
+            self._warn_if_not_synced(resource, raw, uid)
+            return
         owned = [one for one in readers if one.is_owned]
         if not owned or any(one.options.selects(raw) for one in owned) or not owned[0].is_related(raw):
             return
@@ -508,6 +521,22 @@ class Secondaries:
                 raw.get("kind"),
                 reference(raw),
                 owned[0].options,
+            )
+
+    def _warn_if_not_synced(self, resource: Resource, raw: Raw, uid: str | None) -> None:
+        is_child = uid in self._unrefreshed and reference_to(raw, uid or "") is not None
+        if (
+            is_child
+            and {GROUP_LABEL, ANCHOR_LABEL}.isdisjoint(metadata(raw).get("labels") or ())
+            and resource.kind_key not in self._hidden
+        ):
+            self._hidden.add(resource.kind_key)
+            logger.warning(
+                'owns="*" covers only the children of cluster.sync(), so changes of %s %s trigger no reconcile, and '
+                "secondary() omits it. Write it with cluster.sync(), or add %r to owns=.",
+                raw.get("kind"),
+                reference(raw),
+                resource.kind_name,
             )
 
 

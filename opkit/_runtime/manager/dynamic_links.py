@@ -7,7 +7,6 @@ from collections.abc import Callable, Iterable, Iterator
 
 from opkit._core.api.protocol import Topology
 from opkit._core.api.resource import ResourceSelector
-from opkit._registry.plan.parts import ANCHORS
 from opkit._runtime.cache.informer import Informer
 from opkit._runtime.dynamic.kinds import DynamicKinds
 from opkit._runtime.dynamic.watch import DynamicWatch
@@ -38,7 +37,11 @@ class DynamicLinks:
         before, self._links = self._links, {}
         for primary, controller, dynamic, watch in self._wanted:
             secondary = served_for(watch.kind)
-            if secondary is None or (watch.reference is None and _is_named(controller, secondary)):
+            if (
+                secondary is None
+                or watch.is_only_awaited
+                or (watch.reference is None and controller.plan.names_kind(secondary.resource))
+            ):
                 watch.reader = watch.progress = watch.count_children = None
             elif watch in before and before[watch].secondary is secondary:
                 self._links[watch] = before.pop(watch)
@@ -75,10 +78,6 @@ def _all_wanted(primaries: Iterable[ServedResource]) -> Iterator[_Wanted]:
         for controller in primary.controllers:
             if (dynamic := controller.secondaries.dynamic) is not None:
                 yield from ((primary, controller, dynamic, watch) for watch in dynamic.watches.values())
-
-
-def _is_named(controller: Controller, secondary: ServedResource) -> bool:
-    return any(one != ANCHORS and one.resource.matches_kind(secondary.resource) for one in controller.plan.owned)
 
 
 def _why_unserved(kind: ResourceSelector, topology: Topology) -> ApiError | None:

@@ -168,7 +168,7 @@ class Watches:
     async def _follow(self) -> None:
         selectors = frozenset(self._plan.named_resources())
         cluster = self._runtime.cluster
-        topologies = cluster.topology(selectors, self._namespaces, self._clusterwide, self._runtime.lookups)
+        topologies = cluster.topology(selectors, self._namespaces, self._clusterwide, self._runtime.dynamic_watches)
         async with contextlib.aclosing(topologies):
             async for topology in topologies:
                 await self._adjust(topology)
@@ -227,6 +227,7 @@ class Watches:
             if served.resource != resource:
                 logger.info("%s is now served as %s.", served.resource, resource)
             served.served_as.move(resource)  # active reconciles keep using the old version
+        served.caches.is_named |= is_named
 
     def _served_for(self, topology: Topology, selector: ResourceSelector) -> ServedResource | None:
         resource = topology.resource_for(selector)
@@ -375,7 +376,7 @@ class Watches:
             _operator_logger.info("Watches are ready; caches will sync once this replica is assigned shards.")
             return
         # Count each kind once, because its versions contain the same objects.
-        counts = {served.resource.kind_name: served.count() for served in self if served.stores}
+        counts = {served.resource.kind_name: served.count() for served in self if served.caches.are_used}
         found = ", ".join(f"{name} ({count})" for name, count in counts.items())
         _operator_logger.info("Caches synced: %s.", found or "the cluster serves none of the operator's resources yet")
 

@@ -341,7 +341,8 @@ class Wiring:
                 any_references,
                 selector=selector,
                 scheduler=scheduler,
-                lookups=runtime.lookups,
+                resource=resource,
+                all_watches=runtime.dynamic_watches,
                 clock=runtime.clock,
                 operator=settings.name,
             )
@@ -436,6 +437,7 @@ class Wiring:
             calls=calls,
             finalizer_calls=finalizer_calls,
             terminating=terminating,
+            restore_record=functools.partial(dynamic.restore_record, runtime.writer) if dynamic else None,
             auto_attach=settings.finalizers.auto_attach,
         )
         controller_queue.serve = Runner(

@@ -23,11 +23,18 @@ class Caches:
         self.informers: dict[WatchOptions, Informer] = {}
         self.stores: dict[WatchOptions, Store] = {}
         self.observer = kind.observer
+        self.is_named = False
+        """Whether a handler names the resource, as opposed to a `"*"` alone."""
         self._kind = kind
         self._now = now
         self._budget = budget
         self._keep_managed_fields = keep_managed_fields
         self._writing: dict[tuple[str | None, str], list[list[Informer]]] = {}
+
+    @property
+    def are_used(self) -> bool:
+        """Return whether the resource is named, or has a cache for a `"*"`."""
+        return self.is_named or bool(self.informers)
 
     def informer(self, options: WatchOptions) -> Informer:
         """Return the informer with these options. A new one makes the manager start a watch for it."""
@@ -157,7 +164,7 @@ class CacheLookup:
             return found
 
     def _look_up(self, resource: Resource) -> WatchedResource | None:
-        watched = ((one.current, caches) for one, caches in self._watched if caches.informers)
+        watched = ((one.current, caches) for one, caches in self._watched if caches.are_used)
         kind = [(one, caches) for one, caches in watched if one.kind_key == resource.kind_key]
         found = [caches for one, caches in kind if one.version == resource.version] or [caches for _, caches in kind]
         return found[0] if len(found) == 1 else WatchedVersions(found) if found else None

@@ -272,15 +272,20 @@ def test_a_referenced_child_is_released_instead_of_pruned(registry, event_inject
     assert "ownerReferences" not in op.get("configmaps", "settings")["metadata"]
 
 
-def test_a_finalizer_can_sync_a_new_kind(registry, event_injector):
+def test_a_finalizer_can_sync_a_new_kind(registry, event_injector, caplog):
     @opkit.finalizer(BUNDLES, registry=registry)
     async def back_up(cluster):
         await cluster.sync([PRIORITY], group="backup")
 
-    op = installed(event_injector(installer(registry, cross_namespace=True)), CONFIG)
+    op = installed(event_injector(installer(registry, cross_namespace=True)), PRIORITY)
+    set_objects(op)
+    op.settle()
+    op.check_idempotent(SHOP)
     op.delete(SHOP)
     op.settle()
-    assert [write.verb for write in op.writes() if write.resource.plural == "priorityclasses"] == ["apply", "delete"]
+    verbs = [write.verb for write in op.writes() if write.resource.plural == "priorityclasses"]
+    assert verbs == ["apply", "delete"] * 2
+    assert not caplog.text
 
 
 def test_a_crd_and_its_object_are_installed_in_one_run(registry, event_injector):
@@ -289,7 +294,7 @@ def test_a_crd_and_its_object_are_installed_in_one_run(registry, event_injector)
     assert record(op) == "customresourcedefinitions.apiextensions.k8s.io widgets.parts.example.com"
     set_objects(op)
     op.settle()
-    assert record(op) is None
+    assert not record(op)
 
 
 def test_a_child_is_repaired_and_pruned_after_its_version_is_removed(registry, event_injector):
@@ -308,3 +313,67 @@ def test_a_child_is_repaired_and_pruned_after_its_version_is_removed(registry, e
     set_objects(op)
     op.settle()
     assert not op.list("widgets")
+
+
+def test_a_controller_keeps_the_kinds_of_children_that_only_another_can_see(registry, start):
+    @opkit.reconcile(BUNDLES, owns="*", registry=registry)
+    async def local(cluster):
+        await cluster.sync([CONFIG])
+
+    op = start(installer(registry, cross_namespace=True))
+    op.add(*SHOP, spec={"objects": [PRIORITY]})
+    op.advance(30)
+    op.modify(SHOP, {"spec": {"note": "again"}})
+    version = op.get(SHOP).metadata["resourceVersion"]
+    op.advance(30)
+    assert record(op) == "configmaps priorityclasses.scheduling.k8s.io"
+    assert op.get(SHOP).metadata["resourceVersion"] == version
+
+
+def test_the_record_of_a_paused_object_is_restored(registry, event_injector):
+    op = installed(event_injector(installer(registry, when=lambda body: "paused" not in body.spec)), CONFIG)
+    op.modify(SHOP, {"metadata": {"annotations": None}, "spec": {"paused": True}})
+    op.settle()
+    assert record(op) == "configmaps"
+
+
+def test_a_record_that_was_removed_during_an_outage_gets_a_warning(registry, event_injector, caplog):
+    op = installed(event_injector(installer(registry, cross_namespace=True)), PRIORITY, CONFIG)
+    assert not caplog.text
+    op.modify(SHOP, {"metadata": {"annotations": None}, "spec": {"objects": [CONFIG]}})
+    op.restart(kill=True)
+    op.settle()
+    assert caplog.text.count(f"lacks the annotation {RECORD}") == 1
+
+
+def test_another_name_for_a_listed_kind_leaves_the_record(registry, event_injector):
+    op = event_injector(installer(registry))
+    op.add(*SHOP, annotations={RECORD: "cm ConfigMap"}, spec={"objects": [CONFIG]})
+    op.settle()
+    assert record(op) == "configmaps"
+
+
+@pytest.mark.parametrize("read", ["secondary", "cluster"])
+def test_a_run_follows_the_first_child_of_a_kind_that_was_found_missing(registry, event_injector, read):
+    @opkit.reconcile(BUNDLES, owns="*", registry=registry)
+    async def reconcile(cluster, secondary):
+        if read == "secondary":
+            secret = secondary("secrets", "key")
+        else:
+            secret = await cluster.get("secrets", "key", missing_ok=True)
+        await cluster.sync([SECRET, CONFIG if secret else None])
+
+    op = installed(event_injector(named(registry)))
+    assert op.exists("configmaps", "settings")
+
+
+def test_a_child_that_is_not_synced_gets_a_warning(registry, event_injector, caplog):
+    @opkit.reconcile(BUNDLES, owns=["secrets", "*"], registry=registry)
+    async def reconcile(body, cluster):
+        await cluster.sync([ACCOUNT])
+        await cluster.apply(SECRET, owner=body)
+        await cluster.apply(CONFIG, owner=body)
+
+    installed(event_injector(named(registry)))
+    (message,) = caplog.messages
+    assert "covers only the children of cluster.sync(), so changes of ConfigMap default/settings" in message

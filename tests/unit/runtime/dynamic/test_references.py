@@ -57,6 +57,14 @@ def test_a_target_is_followed_despite_faults(registry, event_injector):
     assert op.get(SHOP).status["color"] == "blue"
 
 
+def test_the_first_reference_to_a_kind_needs_one_run(registry, event_injector):
+    op = event_injector(follower(registry))
+    op.add(CONFIG)
+    op.add(*SHOP, spec={"targetRef": target(CONFIG)})
+    op.drain()
+    assert (len(op.calls()), op.get(SHOP).status["color"]) == (1, "red")
+
+
 def test_only_the_current_target_triggers_a_run(registry, event_injector):
     op = event_injector(follower(registry))
     op.add(CONFIG)

@@ -101,13 +101,17 @@ def test_a_misspelled_or_missing_kind_fails_only_its_own_object(registry, event_
     assert last_error(op) == "" and is_ready(op)
 
 
-def test_a_child_is_written_as_soon_as_its_crd_is_installed(registry, event_injector):
+@pytest.mark.parametrize("is_new", [True, False], ids=["CRD", "version"])
+def test_a_child_is_written_as_soon_as_its_kind_is_served(registry, event_injector, is_new):
     op = event_injector(installer(registry))
+    if not is_new:
+        op.add(crd("Widget", "v1alpha1"))
     op.add(*SHOP, spec={"objects": [WIDGET]})
     op.advance(200)
-    op.add(crd("Widget"))
+    op.apply(crd("Widget", "v1alpha1", "v1"))
     op.drain()
     assert op.exists("widgets", "knob")
+    assert (record(op), watched(op)) == ("widgets.parts.example.com", ["widgets"])
 
 
 def test_a_list_that_hangs_holds_the_workers_only_briefly(registry, event_injector, needing):
