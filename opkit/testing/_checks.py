@@ -64,10 +64,12 @@ def check_idempotent(op: Checkable, ref: Reference) -> None:
             f"cannot reconcile {describe(op._target(ref))}: the operator rejected the request; is the "
             "object in its cache?"
         )
+    intervals = [one.min_interval or 0 for resource in op._plan.resources for one in resource.controllers]
+    within = 600 + max(intervals, default=0)
     if is_periodic:  # what later requeues write, such as a rotated key, is not a result of this run
         with op._running():
-            op._wait_until_idle(600, PERIODIC)
-    op.settle(within=0 if is_periodic else 600, allow_requeues=True)
+            op._wait_until_idle(within, PERIODIC)
+    op.settle(within=0 if is_periodic else within, allow_requeues=True)
     written = [
         write for write in op._recorder.writes[before:] if (write.verb, write.resource.kind_name) != ("patch", "events")
     ]

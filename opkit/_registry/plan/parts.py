@@ -9,7 +9,7 @@ from typing import Any
 
 from opkit._core.api.body import Body
 from opkit._core.api.marks import ANCHOR_LABEL
-from opkit._core.api.resource import Resource, ResourceSelector
+from opkit._core.api.resource import ResourceSelector
 from opkit._core.api.selector import LabelSelector
 from opkit._core.api.watch import EVERYTHING, WatchOptions
 from opkit._core.config.defaults import UNDECLARED, Defaults
@@ -167,10 +167,6 @@ class ControllerPlan:
     def owns(self) -> tuple[ResourceSelector, ...]:
         """Return the resources that the option `owns` names."""
         return tuple(dict.fromkeys(one.resource for one in self.owned))
-
-    def names_kind(self, resource: Resource) -> bool:
-        """Return whether `owns` has a kind by its name, and so `"*"` does not stand for it."""
-        return any(one != ANCHORS and one.resource.matches_kind(resource) for one in self.owned)
 
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)

@@ -59,8 +59,6 @@ class Informer:
         self.options = options
         self.store = store
         self.progress = WatchProgress()
-        self.is_dynamic = False
-        """Whether only a `"*"` needs this cache."""
         self.event_handlers: list[PrimaryListener] = []
         """The listeners for which the cached objects are primary objects."""
         self.dependents: list[DependentsListener] = []

@@ -313,6 +313,12 @@ class CrossNamespaceChildren:
                     self._warn_of_skip(resource, namespace)
                     is_complete = False
                 else:
+                    if isinstance(listed, Forbidden) and (
+                        keys := [one.record_key for one in self._parent.dynamic if one.covers(resource)]
+                    ):
+                        listed.message += (
+                            f"; or, if there is no such child, remove the kind from the annotation {keys[0]}"
+                        )
                     failures.add({"kind": resource.kind, "metadata": {"namespace": namespace, "name": "*"}}, listed)
         return list(found.values()), is_complete
 

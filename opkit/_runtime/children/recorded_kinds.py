@@ -13,7 +13,6 @@ from collections.abc import Collection, Iterable
 from opkit._core.api.body import Raw, finalizers, identity, metadata
 from opkit._core.api.protocol import optional_request
 from opkit._core.api.resource import CRDS, Resource, ResourceSelector
-from opkit._registry.plan.parts import ANCHORS
 from opkit._runtime.children.cross_namespace import CrossNamespaceChildren
 from opkit._runtime.children.definitions import Definitions
 from opkit._runtime.children.executor import Executor
@@ -34,16 +33,13 @@ class KindRecord:
         self._parent = parent
         self._owner = parent.raw
         self._dynamic = dynamic
+        self.covers = dynamic.covers
         self._executor = executor
         self._outside = CrossNamespaceChildren(parent, executor)
         self._types: set[tuple[str, str]] = set()
         self._listed: set[ResourceSelector] = set()
         if parent.is_reconciling:
             dynamic.after_success[identity(parent.raw)] = self._settle
-
-    def is_dynamic(self, resource: Resource) -> bool:
-        """Return whether only `"*"` covers a kind."""
-        return not any(one != ANCHORS and one.resource.matches_kind(resource) for one in self._parent.owned)
 
     async def watch_all(self, manifests: Iterable[Raw]) -> None:
         """Start the watches for unchecked manifests. Raises `ValueError` for too many, and leaves other errors."""
@@ -80,7 +76,7 @@ class KindRecord:
 
     def check(self, resource: Resource, manifest: Raw) -> None:
         """Raise `ApiError` for a child that could be neither repaired nor pruned."""
-        if self.is_dynamic(resource):
+        if self.covers(resource):
             need = Need(self._dynamic.watch_of(kind_of(resource)), metadata(manifest).get("namespace"))
             if (error := self._dynamic.problem(self._owner, need)) is not None:
                 raise error

@@ -272,7 +272,7 @@ class ChildSync:
     def _check_watched(self, child: _Child) -> None:
         """Raise `ValueError` unless a watch in `owns=` covers a child. Without one, it could never be pruned."""
         resource, unmatched = child.resource, None
-        if self._kinds is not None and self._kinds.is_dynamic(resource):
+        if self._kinds is not None and self._kinds.covers(resource):
             return
         for one in self._parent.owned:
             if one.resource.matches_kind(resource):

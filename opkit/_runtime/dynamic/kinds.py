@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
+import math
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping
 from typing import Protocol
 
@@ -34,6 +35,9 @@ _LINGER = 600.0
 # Seconds from the start of a watch until which its list is awaited: by an active run, and by one in the queue.
 _WAIT_IN_RUN = 2.0
 _WAIT_IN_QUEUE = 30.0
+
+# The limit for an active run after another has just waited in vain, because many kinds can hang at once.
+_SHORT_WAIT = 0.05
 
 
 class References(Protocol):
@@ -67,6 +71,9 @@ class DynamicKinds:
         self.references = references
         self.record_key = record_key(operator)
         self.watches: dict[tuple[Reference | None, ResourceSelector], DynamicWatch] = {}
+        self.named_kinds: Collection[tuple[str, str]] = ()
+        """The groups and plurals that the names in `owns` have resolved to."""
+        self._hurries_until = -math.inf
         self._selector = selector
         self._scheduler = scheduler
         self._resource = resource
@@ -79,6 +86,10 @@ class DynamicKinds:
         """By the UID of each object being handled: the kinds of its children that its record may lack."""
         self.after_success: dict[str, Callable[[], Awaitable[None]]] = {}
         """By the UID of each object being reconciled: what updates its record, once all its groups are known."""
+
+    def covers(self, resource: Resource) -> bool:
+        """Return whether a `"*"` in `owns` stands for a kind."""
+        return self.plan.owned_any is not None and resource.kind_key not in self.named_kinds
 
     def update(self, uid: str) -> None:
         """Follow the newest cached body of an object, or its removal from the cache."""
@@ -203,12 +214,17 @@ class DynamicKinds:
 
     async def wait(self, needs: Iterable[Need]) -> None:
         """Wait for new watches. The limit counts from their start, so that one that hangs holds workers only once."""
-        for need in needs:
-            if self._is_pending(need) and (remaining := need.watch.started + _WAIT_IN_RUN - self._clock.now()) > 0:
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(remaining):
-                        while self._is_pending(need):
-                            await need.watch.changed.wait()
+        limit = _SHORT_WAIT if self._clock.now() < self._hurries_until else _WAIT_IN_RUN
+        for need in filter(self._is_pending, needs):
+            if (remaining := need.watch.started + limit - self._clock.now()) <= 0:
+                continue
+            try:
+                async with asyncio.timeout(remaining):
+                    while self._is_pending(need):
+                        await need.watch.changed.wait()
+            except TimeoutError:
+                if limit == _WAIT_IN_RUN:
+                    self._hurries_until = self._clock.now() + _WAIT_IN_QUEUE
 
     def end_of_wait(self, primary: Raw) -> float | None:
         """Return the time until which an object's run should wait for lists. It is queued again when they end."""

@@ -507,7 +507,7 @@ class Secondaries:
 
     def _warn_if_hidden(self, readers: list[ObjectReader], resource: Resource, raw: Raw, uid: str | None) -> None:
         """Warn once per resource about a written child that the selectors of all its watches exclude."""
-        if self._plan.owned_any and not self._plan.names_kind(resource):
+        if self.dynamic is not None and self.dynamic.covers(resource):
             self._warn_if_not_synced(resource, raw, uid)
             return
         owned = [one for one in readers if one.is_owned]

@@ -63,8 +63,7 @@ class CachedShards:
         self._known.discard(stream)
 
     def _record(self, stream: ShardedReflector) -> None:
-        if not stream.is_dynamic:  # one object's kind must not delay a whole shard
-            self._known.put(stream, (stream.shard_filter, stream.known))
+        self._known.put(stream, (stream.shard_filter, stream.known))
 
     def _configure_filter(self, served: ServedResource, shard_filter: ShardFilter) -> None:
         """

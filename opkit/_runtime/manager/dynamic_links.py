@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import functools
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 
 from opkit._core.api.protocol import Topology
 from opkit._core.api.resource import ResourceSelector
-from opkit._runtime.cache.informer import Informer
+from opkit._registry.plan.parts import ANCHORS
+from opkit._runtime.cache.store import Store
 from opkit._runtime.dynamic.kinds import DynamicKinds
 from opkit._runtime.dynamic.watch import DynamicWatch
 from opkit._runtime.manager.links import Link, Linker
@@ -29,18 +30,25 @@ class DynamicLinks:
 
     def find(self, primaries: Iterable[ServedResource], topology: Topology) -> list[ResourceSelector]:
         """Note the kinds that discovery has looked up, and return them."""
-        self._wanted = [wanted for wanted in _all_wanted(primaries) if wanted[-1] in topology.answered]
+        self._wanted = []
+        for primary in primaries:
+            for controller in primary.controllers:
+                if (dynamic := controller.secondaries.dynamic) is not None:
+                    owned = (topology.resource_for(one.resource) for one in controller.plan.owned if one != ANCHORS)
+                    dynamic.named_kinds = {resource.kind_key for resource in owned if resource is not None}
+                    watches = (watch for watch in dynamic.watches.values() if watch in topology.answered)
+                    self._wanted += ((primary, controller, dynamic, watch) for watch in watches)
         return [watch.kind for *_, watch in self._wanted]
 
-    def connect(self, served_for: Callable[[ResourceSelector], ServedResource | None]) -> set[Informer]:
-        """Connect the new links, and return the informers of all that are needed."""
+    def connect(self, served_for: Callable[[ResourceSelector], ServedResource | None]) -> set[Store]:
+        """Connect the new links, and return the caches of all that are needed."""
         before, self._links = self._links, {}
         for primary, controller, dynamic, watch in self._wanted:
             secondary = served_for(watch.kind)
             if (
                 secondary is None
                 or watch.is_only_awaited
-                or (watch.reference is None and controller.plan.names_kind(secondary.resource))
+                or (watch.reference is None and not dynamic.covers(secondary.resource))
             ):
                 watch.reader = watch.progress = watch.count_children = None
             elif watch in before and before[watch].secondary is secondary:
@@ -48,15 +56,13 @@ class DynamicLinks:
             else:
                 declared = watch.reference or controller.plan.owned_any
                 assert declared is not None
-                link = Link(
-                    controller, primary, secondary, declared.watch, declared.filters, watch.reference, is_dynamic=True
-                )
+                link = Link(controller, primary, secondary, declared.watch, declared.filters, watch.reference)
                 self._links[watch] = link
                 informer = self._linker.connect_dynamic(link, watch)
                 on_change: Callable[[], None] = functools.partial(dynamic.on_change, watch)
                 link.register(informer.progress.on_change, on_change)
         self._obsolete += before.values()
-        return {link.secondary.caches.informers[link.options] for link in self._links.values()}
+        return {link.secondary.stores[link.options] for link in self._links.values()}
 
     def settle(self, topology: Topology) -> None:
         """Disconnect the obsolete links, free their caches, and tell each controller what discovery has found."""
@@ -71,13 +77,6 @@ class DynamicLinks:
                 watch.started = self._now()
             watch.scopes = watch.progress.scopes if watch.progress is not None else frozenset()
             dynamic.on_change(watch)
-
-
-def _all_wanted(primaries: Iterable[ServedResource]) -> Iterator[_Wanted]:
-    for primary in primaries:
-        for controller in primary.controllers:
-            if (dynamic := controller.secondaries.dynamic) is not None:
-                yield from ((primary, controller, dynamic, watch) for watch in dynamic.watches.values())
 
 
 def _why_unserved(kind: ResourceSelector, topology: Topology) -> ApiError | None:

@@ -28,3 +28,9 @@ def refers_to(selector: ResourceSelector, resource_key: ResourceKey, resource: R
     Return whether a decorator's resource selector refers to `resource`, with the group, plural and version given.
     """
     return resource_key_of(selector, resource) == resource_key and selector.matches_kind(resource)
+
+
+def dynamic_key_of(selector: ResourceSelector, resource: Resource) -> ResourceKey:
+    """Return the key of a dynamic kind, which differs from that of any named resource."""
+    group, plural, version = resource_key_of(selector, resource)
+    return group, plural, f"*{version or ''}"

@@ -53,7 +53,6 @@ class Link:
     """The user's function that relates secondary and primary objects, or `None` to follow owner references."""
     namespaces: ServedResource | None = None
     """The resource `namespaces`, if the function may return namespace selectors."""
-    is_dynamic: bool = False
     undo: contextlib.ExitStack = dataclasses.field(default_factory=contextlib.ExitStack)
     """The steps that disconnect the link of a dynamic kind."""
 
@@ -101,7 +100,7 @@ class Linker:
 
     def connect_dynamic(self, link: Link, dynamic: DynamicWatch) -> Informer:
         """Connect the link of a dynamic kind, and return its informer."""
-        watch = secondary_informer(link.secondary, link.options, is_dynamic=True)
+        watch = secondary_informer(link.secondary, link.options)
         dynamic.progress = watch.progress
         if dynamic.reference is None:
             dynamic.reader, children = self._connect_children(link, watch)
@@ -215,7 +214,7 @@ class Linker:
         )
         if link.relation is not None:
             reader.source = link.relation.mapper if isinstance(link.relation, Secondary) else link.relation.function
-        secondaries.attach(reader, is_dynamic=link.is_dynamic)
+        secondaries.attach(reader, is_dynamic=link.secondary.is_dynamic)
         link.undo.callback(secondaries.detach, reader)
         if self._can_skip_applies(link):
             has_selector = link.options.label_selector is not None

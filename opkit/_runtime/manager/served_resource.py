@@ -85,6 +85,8 @@ class ServedResource:
     selection: Selection
     finalizers: Finalizers
     tracker: ObjectTracker
+    is_dynamic: bool = False
+    """Whether this serves a `"*"`. It then shares no cache with the named resource, which objects must not affect."""
     controllers: list[Controller] = dataclasses.field(default_factory=list)
     pollers: list[Poller] = dataclasses.field(default_factory=list)
     protectors: list[Protector] = dataclasses.field(default_factory=list)

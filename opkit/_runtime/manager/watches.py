@@ -21,12 +21,12 @@ from opkit._core.timing.backoff import Backoff
 from opkit._logging import get_logger
 from opkit._registry.plan.parts import Poll
 from opkit._registry.plan.plan import Plan
-from opkit._runtime.cache.informer import Informer
 from opkit._runtime.cache.reflector import Reflector, SyncState, blocking_states
+from opkit._runtime.cache.store import Store
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.manager.cache_sync import CacheSync
 from opkit._runtime.manager.dynamic_links import DynamicLinks
-from opkit._runtime.manager.grouping import ResourceKey, refers_to, resource_key_of
+from opkit._runtime.manager.grouping import ResourceKey, dynamic_key_of, refers_to, resource_key_of
 from opkit._runtime.manager.links import Linker, links_of
 from opkit._runtime.manager.modes import choose_mode
 from opkit._runtime.manager.served_resource import ServedResource
@@ -48,6 +48,8 @@ class _Running:
     stream: Reflector
     task: asyncio.Task[None]
 
+
+_KeyOf = Callable[[ResourceSelector, Resource], ResourceKey]
 
 _WatchKey = tuple[ResourceKey, WatchScope]
 
@@ -181,21 +183,19 @@ class Watches:
         """Start, update and stop watches to match the resources and namespaces that API discovery found."""
         # The lookup results may change with the topology.
         self.caches.invalidate()
-        named = _resources(self._plan.named_resources(), topology)
-        resources = _resources(self._dynamic.find(self._served.values(), topology), topology) | named
-        for resource_key, resource in (named | resources).items():
-            self._serve(resource_key, resource, is_named=resource_key in named)
+        named = _resources(self._plan.named_resources(), topology, resource_key_of)
+        resources = named | _resources(self._dynamic.find(self._served.values(), topology), topology, dynamic_key_of)
+        for resource_key, resource in resources.items():
+            self._serve(resource_key, resource, is_dynamic=resource_key not in named)
         self._relate(topology)
-        dynamic = self._dynamic.connect(functools.partial(self._served_for, topology))
+        linked = self._dynamic.connect(functools.partial(self._served_for, topology, dynamic_key_of))
         if self._cached_shards is not None:
             self._cached_shards.adjust()  # the dependents may have changed
         groups = {
             (resource_key, scope): _namespaces_of(scope.resource, topology)
             for resource_key in resources
             if self._mode.has_watches
-            for informer in self._served[resource_key].caches.informers.values()
-            if informer in dynamic or (resource_key in named and not informer.is_dynamic)
-            for scope in [_scope(self._served[resource_key], informer)]
+            for scope in _scopes(self._served[resource_key], linked)
         }
         removed = _difference(self._groups, groups)
         added = _difference(groups, self._groups)
@@ -212,30 +212,27 @@ class Watches:
         self._dynamic.settle(topology)
         self.caches.invalidate()  # unused caches are gone
 
-    def _serve(self, resource_key: ResourceKey, resource: Resource, *, is_named: bool) -> None:
+    def _serve(self, resource_key: ResourceKey, resource: Resource, *, is_dynamic: bool) -> None:
         """Create the `ServedResource` of a new resource, or update it if its API version or CRD has changed."""
         served = self._served.get(resource_key)
         if served is None:
-            # A handler's bare name must not match a kind of another API group that an object names.
-            plans = [
-                plan for plan in self._plan.resources if is_named and refers_to(plan.resource, resource_key, resource)
-            ]
+            plans = [plan for plan in self._plan.resources if refers_to(plan.resource, resource_key, resource)]
             served = self._served[resource_key] = self._wiring.resource(resource, plans)
-            self.caches.add(served.served_as, served.caches)
+            served.is_dynamic = is_dynamic
+            self.caches.add(served.served_as, served.caches, is_dynamic=is_dynamic)
             logger.debug("Serving %s.", resource)
         elif served.resource.shape != resource.shape:
             if served.resource != resource:
                 logger.info("%s is now served as %s.", served.resource, resource)
             served.served_as.move(resource)  # active reconciles keep using the old version
-        served.caches.is_named |= is_named
 
-    def _served_for(self, topology: Topology, selector: ResourceSelector) -> ServedResource | None:
+    def _served_for(self, topology: Topology, key_of: _KeyOf, selector: ResourceSelector) -> ServedResource | None:
         resource = topology.resource_for(selector)
-        return self._served.get(resource_key_of(selector, resource)) if resource is not None else None
+        return self._served.get(key_of(selector, resource)) if resource is not None else None
 
     def _relate(self, topology: Topology) -> None:
         """Link each primary resource to those of its secondary resources that the API server serves."""
-        served_for = functools.partial(self._served_for, topology)
+        served_for = functools.partial(self._served_for, topology, resource_key_of)
         resource_keys = {id(served): resource_key for resource_key, served in self._served.items()}
         for resource_key, primary in self._served.items():
             for link in links_of(primary, served_for):
@@ -283,7 +280,8 @@ class Watches:
     def _start(self, watch_key: _WatchKey, served: ServedResource) -> None:
         runtime, (resource_key, scope) = self._runtime, watch_key
         informer = served.caches.informers[WatchOptions.of(scope)]
-        make = Reflector if self._cached_shards is None else functools.partial(self._cached_shards.stream, served)
+        shards = None if served.is_dynamic else self._cached_shards  # an object's kind must not delay a whole shard
+        make = Reflector if shards is None else functools.partial(shards.stream, served)
         stream: Reflector = make(
             scope,
             cluster=runtime.cluster,
@@ -295,7 +293,7 @@ class Watches:
             on_progress=lambda: self._progress(watch_key, served, stream),
             # A list from the server's cache could lack children that the previous process has just created.
             is_continuation=served.count() > 0 or bool(informer.progress.listeners),
-            is_dynamic=informer.is_dynamic,
+            is_dynamic=served.is_dynamic,
         )
         informer.progress.health_checks[scope.namespace] = stream.is_watching
         task = runtime.loop.create_task(stream.run(), name=f"watch of {scope}")
@@ -332,8 +330,8 @@ class Watches:
         state = stream.statistics()
         if not stream.is_dynamic:
             self._sync_states.put(stream, SyncState.of(state))
-            if served.selector_exit is not None and state.listed:
-                served.selector_exit.on_listed(scope.namespace)
+        if served.selector_exit is not None and state.listed:
+            served.selector_exit.on_listed(scope.namespace)
         progress = served.caches.informers[WatchOptions.of(scope)].progress
         progress.set_synced(scope.namespace, stream.is_synced)
         if scope.namespace is not None:
@@ -354,7 +352,7 @@ class Watches:
                 controller.secondaries.missing_kinds.on_removed(scope.resource)
         self._gates.settle(resource_key, scope)
         self._announce()
-        if self._cached_shards is not None:
+        if self._cached_shards is not None and not served.is_dynamic:
             self._cached_shards.progress(stream)
 
     def _announce(self) -> None:
@@ -376,7 +374,7 @@ class Watches:
             _operator_logger.info("Watches are ready; caches will sync once this replica is assigned shards.")
             return
         # Count each kind once, because its versions contain the same objects.
-        counts = {served.resource.kind_name: served.count() for served in self if served.caches.are_used}
+        counts = {served.resource.kind_name: served.count() for served in self if not served.is_dynamic}
         found = ", ".join(f"{name} ({count})" for name, count in counts.items())
         _operator_logger.info("Caches synced: %s.", found or "the cluster serves none of the operator's resources yet")
 
@@ -392,10 +390,7 @@ class Watches:
             tasks.append(self._cancel(watch_key))
             if _versionless_key(watch_key) not in continued:
                 served, scope = self._served[watch_key[0]], watch_key[1]
-                informer = served.caches.informers[WatchOptions.of(scope)]
-                informer.drop(scope.namespace)
-                if informer.is_dynamic:
-                    continue
+                served.caches.informers[WatchOptions.of(scope)].drop(scope.namespace)
                 if served.selector_exit is not None:
                     served.selector_exit.on_unwatched(scope.namespace)
                 self._gates.forget(*watch_key)
@@ -414,22 +409,25 @@ class Watches:
         return [*tasks, *self._cleaning_up]
 
 
-def _resources(selectors: Iterable[ResourceSelector], topology: Topology) -> dict[ResourceKey, Resource]:
-    """
-    Return the resources among these that the API server serves, keyed by group, plural and named version.
-
-    The order is deterministic.
-    """
+def _resources(
+    selectors: Iterable[ResourceSelector], topology: Topology, key_of: _KeyOf
+) -> dict[ResourceKey, Resource]:
+    """Return those of these resources that the API server serves, by their keys. The order is deterministic."""
     claims = [(one, resource) for one in selectors if (resource := topology.resource_for(one))]
     claims.sort(key=lambda claim: (str(claim[1]), str(claim[0])))
-    return {resource_key_of(selector, resource): resource for selector, resource in claims}
+    return {key_of(selector, resource): resource for selector, resource in claims}
 
 
-def _scope(served: ServedResource, informer: Informer) -> WatchScope:
-    """Return the parameters, except for the namespace, of the watches that fill a cache."""
-    labels, fields, metadata_only = informer.options
-    flags = {"metadata_only": metadata_only, "managed_fields": informer.store.keeps_applied_fields}
-    return WatchScope(served.resource, None, labels, fields, None, **flags)
+def _scopes(served: ServedResource, linked: Collection[Store]) -> Iterator[WatchScope]:
+    """
+    Yield the parameters, except for the namespace, of the watches that a resource needs: one per selector.
+
+    A dynamic kind needs only those of the `linked` caches.
+    """
+    for (labels, fields, metadata_only), store in served.stores.items():
+        if not served.is_dynamic or store in linked:
+            flags = {"metadata_only": metadata_only, "managed_fields": store.keeps_applied_fields}
+            yield WatchScope(served.resource, None, labels, fields, None, **flags)
 
 
 def _namespaces_of(resource: Resource, topology: Topology) -> frozenset[str | None]:

@@ -79,14 +79,12 @@ from opkit.errors import StartupError
 logger = get_logger("opkit.operator")
 
 
-def secondary_informer(served: ServedResource, options: WatchOptions, *, is_dynamic: bool = False) -> Informer:
+def secondary_informer(served: ServedResource, options: WatchOptions) -> Informer:
     """Return the informer through which a resource is watched as a secondary resource, and create it if needed."""
-    is_new = options not in served.caches.informers
     informer = served.caches.informer(options)
-    informer.is_dynamic = is_dynamic and (is_new or informer.is_dynamic)
     if not informer.trackers:
         # The objects of a dynamic kind leave the cache when its watch stops, although they exist.
-        is_complete = options == EVERYTHING and not is_dynamic
+        is_complete = options == EVERYTHING and not served.is_dynamic
         informer.trackers.append(functools.partial(served.tracker.on_change, False, is_complete))
     return informer
 

@@ -23,18 +23,11 @@ class Caches:
         self.informers: dict[WatchOptions, Informer] = {}
         self.stores: dict[WatchOptions, Store] = {}
         self.observer = kind.observer
-        self.is_named = False
-        """Whether a handler names the resource, as opposed to a `"*"` alone."""
         self._kind = kind
         self._now = now
         self._budget = budget
         self._keep_managed_fields = keep_managed_fields
         self._writing: dict[tuple[str | None, str], list[list[Informer]]] = {}
-
-    @property
-    def are_used(self) -> bool:
-        """Return whether the resource is named, or has a cache for a `"*"`."""
-        return self.is_named or bool(self.informers)
 
     def informer(self, options: WatchOptions) -> Informer:
         """Return the informer with these options. A new one makes the manager start a watch for it."""
@@ -45,8 +38,8 @@ class Caches:
         return self.informers[options]
 
     def remove_if_unused(self, options: WatchOptions) -> None:
-        """Remove the cache of a dynamic kind without listeners, which would otherwise keep the responses to writes."""
-        if (informer := self.informers.get(options)) is not None and informer.is_dynamic and not informer.dependents:
+        """Remove a dynamic kind's cache that has no listener, which would otherwise keep the responses to writes."""
+        if (informer := self.informers.get(options)) is not None and not informer.dependents:
             del self.informers[options], self.stores[options]
 
     def bodies(self, name: str, namespace: str | None) -> Sequence[Raw]:
@@ -143,11 +136,12 @@ class CacheLookup:
 
     def __init__(self) -> None:
         self._watched: list[tuple[TrackedResource, Caches]] = []
+        self._dynamic: list[tuple[TrackedResource, Caches]] = []
         self._found: dict[tuple[str, str, str], WatchedResource | None] = {}
 
-    def add(self, resource: TrackedResource, caches: Caches) -> None:
+    def add(self, resource: TrackedResource, caches: Caches, *, is_dynamic: bool = False) -> None:
         """Register the caches of a watched resource."""
-        self._watched.append((resource, caches))
+        (self._dynamic if is_dynamic else self._watched).append((resource, caches))
 
     def invalidate(self) -> None:
         """Forget the earlier results, because the watched resources or their API versions are about to change."""
@@ -164,7 +158,11 @@ class CacheLookup:
             return found
 
     def _look_up(self, resource: Resource) -> WatchedResource | None:
-        watched = ((one.current, caches) for one, caches in self._watched if caches.are_used)
-        kind = [(one, caches) for one, caches in watched if one.kind_key == resource.kind_key]
-        found = [caches for one, caches in kind if one.version == resource.version] or [caches for _, caches in kind]
+        dynamic = [(one, caches) for one, caches in self._dynamic if caches.informers]
+        found = _closest(resource, self._watched) + _closest(resource, dynamic)
         return found[0] if len(found) == 1 else WatchedVersions(found) if found else None
+
+
+def _closest(resource: Resource, watched: Sequence[tuple[TrackedResource, Caches]]) -> list[Caches]:
+    kind = [(one.current, caches) for one, caches in watched if one.current.kind_key == resource.kind_key]
+    return [caches for one, caches in kind if one.version == resource.version] or [caches for _, caches in kind]

@@ -45,6 +45,20 @@ def test_a_target_of_any_kind_is_followed(registry, start):
     assert not any(call.error for call in op.calls())
 
 
+def test_an_object_of_the_reconciled_kind_is_found_in_any_shard(registry, start):
+    op = start(follower(registry))
+    for number in range(8):
+        op.add("bundles", f"target-{number}", spec={"targetRef": target(CONFIG)})
+    op.advance(5)
+    op.fail("list", "bundles").delay(1, n=10)
+    for number in range(8):
+        reference = {"apiVersion": "example.com/v1", "kind": "Bundle", "name": f"target-{number}"}
+        op.add("bundles", f"user-{number}", spec={"targetRef": reference})
+    op.advance(30)
+    colors = [write.body["status"]["color"] for write in op.writes() if write.name.startswith("user-")]
+    assert colors == ["found"] * 8
+
+
 @pytest.mark.opkit_faults
 def test_a_target_is_followed_despite_faults(registry, event_injector):
     op = event_injector(follower(registry))

@@ -8,6 +8,8 @@ from tests.unit.runtime.dynamic.bundles import (
     ACCOUNT,
     BUNDLES,
     CONFIG,
+    PRIORITY,
+    RECORD,
     SECRET,
     SHOP,
     WIDGET,
@@ -126,6 +128,17 @@ def test_a_list_that_hangs_holds_the_workers_only_briefly(registry, event_inject
     assert last_error(op, ("bundles", "slow-19")) == ""
 
 
+def test_many_kinds_that_hang_hold_the_workers_only_briefly(registry, event_injector, needing):
+    op = event_injector(registry, with_workers(2))
+    for number in range(40):
+        op.add(crd(f"Slow{number}"))
+        op.fail("list", f"slow{number}s").delay(50)
+        op.add("bundles", f"slow-{number}", spec=needing(child(f"Slow{number}", "a", "parts.example.com/v1")))
+    op.add(*SHOP, spec=needing(CONFIG))
+    op.advance(4)
+    assert last_error(op) == ""
+
+
 def test_after_a_restart_only_the_objects_of_a_slow_kind_wait_for_it(registry, event_injector, needing):
     op = event_injector(registry, with_workers(1))
     op.add(*BAD, spec=needing(SECRET))
@@ -176,6 +189,31 @@ def test_an_objects_kind_is_not_taken_for_a_handlers_bare_name(registry, event_i
     op.add(child("Bundle", "shop", "example.com/v1", spec={"objects": [other]}))
     op.settle()
     assert watched(op) == ["bundles"] and {call.name for call in op.calls()} == {"shop"}
+
+
+def test_a_bare_name_in_owns_does_not_cover_another_group(registry, event_injector):
+    op = event_injector(installer(registry, owns=["deployments", "*"]))
+    op.drain()
+    op.add(crd("Deployment"))
+    op.add(*SHOP, spec={"objects": [child("Deployment", "a", "parts.example.com/v1")]})
+    op.settle()
+    set_objects(op)
+    op.settle()
+    assert [write.verb for write in op.writes() if write.resource.plural == "deployments"] == ["apply", "delete"]
+
+
+def test_a_deletion_that_a_recorded_kind_blocks_names_both_remedies(registry, event_injector):
+    op = event_injector(installer(registry, cross_namespace=True))
+    op.add(*SHOP, spec={"objects": [PRIORITY, SECRET]})
+    op.settle()
+    op.fail("list", "secrets").times(1_000_000, status=403)
+    op.delete(SHOP)
+    op.drain()
+    assert f"remove the kind from the annotation {RECORD}" in last_error(op)
+    op.modify(SHOP, {"metadata": {"annotations": {RECORD: ""}}})
+    op.delete(("secrets", "key"))
+    op.advance(60)
+    assert not op.exists(SHOP) and not op.exists("priorityclasses", "shop")
 
 
 def test_an_unused_watch_stops_and_can_start_again(registry, event_injector, needing):

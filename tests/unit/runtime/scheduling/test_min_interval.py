@@ -124,6 +124,12 @@ def test_each_controller_has_its_own_interval(registry, event_injector):
     assert sorted(call.handler for call in op.calls()) == ["eager", "eager", "reconcile"]
 
 
+def test_check_idempotent_waits_for_a_long_interval(registry, event_injector):
+    runs, op = Runs(registry, min_interval=3600), event_injector(registry)
+    op.check_idempotent(op.add(*APP, spec={}))
+    assert runs.times() == [0, 3600]
+
+
 def test_explain_shows_the_wait(registry, event_injector):
     _, op = Runs(registry), event_injector(registry)
     op.add(*APP, spec={})
