@@ -149,7 +149,7 @@ def registry_of(pod):
 
     opkit.reconcile(
         *WIDGETS,
-        owns=["configmaps", "clusterroles"],
+        owns=pod.world.owns("configmaps", "clusterroles"),
         cross_namespace=True,
         throttle_key=lambda body: body["spec"]["account"],
         timeout=TIMEOUT,

@@ -97,7 +97,9 @@ def registry_of(pod):
         else:
             await asyncio.get_running_loop().run_in_executor(None, call_service, run, seconds)
 
-    @opkit.reconcile(*WIDGETS, owns=sorted(set(world.plurals.values())), timeout=TIMEOUT, registry=registry)
+    owns = world.owns(*sorted(set(world.plurals.values())))
+
+    @opkit.reconcile(*WIDGETS, owns=owns, timeout=TIMEOUT, registry=registry)
     async def reconcile(body, status: Status, patch, cluster):
         with oracle.run(pod, "reconcile", body) as run:
             if not getattr(status, operator, None):

@@ -11,6 +11,8 @@ import itertools
 import opkit
 
 PROTECTED = ("persistentvolumeclaims", "persistentvolumes")
+RECORD = "opkit/kinds-"
+"""The prefix of the annotation with the kinds of an owner's children."""
 
 # It stays set after the handler has returned, because the same task then sends the handler's patch.
 _current_run = contextvars.ContextVar("run", default=None)
@@ -56,10 +58,12 @@ def is_going(body):
 
 
 def inputs(body, operator):
-    """Return what a handler may base its children on, without the status fields that its own patches set."""
+    """Return what a handler may base its children on, without its own status fields and the records of kinds."""
     meta, own = body["metadata"], (operator, "note")
     status = {key: value for key, value in (body.get("status") or {}).items() if key not in own}
-    return {"spec": body["spec"], "status": status} | {key: meta.get(key) for key in ("uid", "labels", "annotations")}
+    annotations = {key: value for key, value in meta.get("annotations", {}).items() if not key.startswith(RECORD)}
+    fields = {"spec": body["spec"], "status": status, "annotations": annotations}
+    return fields | {key: meta.get(key) for key in ("uid", "labels")}
 
 
 class Oracle:

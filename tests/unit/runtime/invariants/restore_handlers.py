@@ -71,7 +71,7 @@ def child_manifest(name, owner):
 def registry_of(pod):
     """Return the handlers of one process."""
     registry = opkit.Registry()
-    owns = ["configmaps", "secrets", "persistentvolumeclaims", "clusterroles"]
+    owns = pod.world.owns("configmaps", "secrets", "persistentvolumeclaims", "clusterroles")
     oracle = pod.world.oracle
     search = {"find": oracle.find_bucket, "grace": 3}
 
@@ -96,8 +96,11 @@ def registry_of(pod):
         if not spec.get("retainsBucket") and (bucket := await external.lookup("bucket", **search)):
             oracle.delete_bucket(namespace, bucket)
 
-    @opkit.references("persistentvolumeclaims", of=WIDGETS, registry=registry)
+    is_dynamic = pod.world.has_dynamic_kinds
+
+    @opkit.references("*" if is_dynamic else "persistentvolumeclaims", of=WIDGETS, registry=registry)
     def existing_claim(spec):
-        return spec.get("existingClaim")
+        name = spec.get("existingClaim")
+        return {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "name": name} if is_dynamic else name
 
     return registry

@@ -145,6 +145,8 @@ class World:
     oracle_type = Oracle
     registry_of = staticmethod(registry_of)
     manifests = (CRD,)
+    has_dynamic_kinds = False
+    """Whether the handlers declare `"*"` in place of their kinds."""
     election_probability = 0.5
     second_operators = (None, "named", None, "installed", None, "anonymous")
     roles = types.MappingProxyType({"widgets": "owner", "leases": "lease", "events": "event"})
@@ -176,6 +178,9 @@ class World:
         self.reach = self._reached.add
         operators = ["first"] * (1 + self.has_election) + ["second"] * bool(self.second_operator)
         self.pods = [Pod(self, operator) for operator in operators]
+
+    def owns(self, *kinds):
+        return "*" if self.has_dynamic_kinds else list(kinds)
 
     def name_of(self, operator):
         return operator if self.second_operator == "named" else None
