@@ -11,16 +11,18 @@ from .conftest import CRDS, GROUP, definition
 
 
 @contextlib.contextmanager
-def server_with_collector(log_folder):
+def server_with_collector(log_folder, *server_options):
     """Yield a server that serves Things and collects garbage, and a client for it."""
     with (
-        KubeServer(options=["--enable-aggregator-routing"]) as server,
+        KubeServer(options=["--enable-aggregator-routing", *server_options]) as server,
         contextlib.closing(Api(server.url, server.token, server.certificate)) as api,
     ):
         api.post(CRDS, definition("things", "Thing")).ok(201)
         # The garbage collector looks for new kinds only every 30 s.
         eventually(lambda: api.get(f"/apis/{GROUP}/v1").status == 200)
         options = ["--secure-port=0", "--leader-elect=false", "--controllers=garbagecollector"]
+        if int(subprocess.check_output([controller_manager(), "--version"], text=True).split(".")[1]) < 24:
+            options.append("--port=0")  # otherwise, it listens on a fixed port of all interfaces
         command = [controller_manager(), f"--kubeconfig={server.kubeconfig}", *options]
         with (log_folder / "log").open("w") as log, subprocess.Popen(command, stdout=log, stderr=log) as collector:
             try:
