@@ -8,7 +8,7 @@ from opkit._apiserver.kinds import crds
 from opkit._apiserver.store import ClusterStore
 from opkit._core.api import namespace_patterns
 from opkit._core.api.protocol import Lookups, Topology
-from opkit._core.api.resolution import unresolved
+from opkit._core.api.resolution import lookup_error, unresolved
 from opkit._core.api.resource import Resource, ResourceSelector
 
 WATCHED = ((crds.GROUP, "v1", crds.PLURAL), ("", "v1", "namespaces"))
@@ -30,23 +30,24 @@ def of(
     """
     served = store.resources()
     answered = lookups.selectors if lookups is not None else {}
-    selectors = dict.fromkeys([*selectors, *answered.values()])
     claims = {}
-    for selector in selectors:
+    for selector in dict.fromkeys([*selectors, *answered.values()]):
         last = before.claims.get(selector) if before is not None else None
         # Keep the previously resolved kind, even if another one with that name appears.
         found = (selector.follow(served, last) if last is not None else None) or _only(selector.select(served))
         if found is not None:
             claims[selector] = found
     reasons = unresolved([one for one in selectors if one not in claims], served)
+    errors = {one: lookup_error(one, served) for one in answered.values() if one not in claims}
     if clusterwide or not patterns:
-        return Topology.of(claims, {None}, reasons, answered)
+        return Topology.of(claims, {None}, reasons, answered, errors)
     names = [record.name for record in store.records(store.endpoint("", "v1", "namespaces"))]
     return Topology.of(
         claims,
         (name for name in names if any(namespace_patterns.matches(name, pattern) for pattern in patterns)),
         reasons,
         answered,
+        errors,
     )
 
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import random
-from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Container, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Protocol
 
 from opkit._client.group_scans import GroupScans
@@ -20,7 +20,7 @@ from opkit._client.timeouts import DISCOVERY_TIMEOUT
 from opkit._core.api import namespace_patterns
 from opkit._core.api.body import Raw
 from opkit._core.api.protocol import Lookups, Mark, Topology, WatchScope
-from opkit._core.api.resolution import resolution_error, unresolved
+from opkit._core.api.resolution import lookup_error, resolution_error, unresolved
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.timing.backoff import Backoff, RateLimit
 from opkit._logging import get_logger
@@ -379,7 +379,9 @@ class Discovery:
         has_only_roles = not clusterwide and namespace_patterns.exact(patterns) == patterns
         watchers = [asyncio.ensure_future(self._watch_crds(changed, may_be_forbidden=has_only_roles))]
         lookups = lookups or Lookups()
-        scans = GroupScans(lookups, self._scan_groups, self._is_known)
+        scans = GroupScans(
+            lookups, list_groups=self._cluster.groups, scan=self._scan_for_lookup, is_known=self._is_known
+        )
         stack = contextlib.ExitStack()
         try:
             if not clusterwide:
@@ -404,9 +406,10 @@ class Discovery:
                 while True:  # a lookup needs another topology, but no rescan
                     answered = scans.answered()
                     wanted = selectors.union(answered.values())
-                    claims = await self._resolve_watchable(wanted)
-                    reasons = self._unresolved(wanted - claims.keys())
-                    current = Topology.of(claims, namespaces, reasons, answered, self._failing_groups())
+                    claims = await self._resolve_watchable(wanted, selectors)
+                    reasons = self._unresolved(selectors - claims.keys())
+                    errors = self._lookup_errors(one for one in answered.values() if one not in claims)
+                    current = Topology.of(claims, namespaces, reasons, answered, errors)
                     if current != last:
                         last = current
                         yield current
@@ -414,6 +417,8 @@ class Discovery:
                     await self._wait([changed, scans.updated], watchers, wait and max(0.0, scanned + wait - _now()))
                     if changed.is_set() or not scans.updated.is_set():
                         break
+                    if wait is None:
+                        scanned = _now()  # any polling starts now
                 if has_changed := changed.is_set():
                     rescan_delays = iter(_RESCAN_DELAYS)
                     self._stale |= self._known.keys()  # so that `resolve` also sees the change
@@ -427,7 +432,7 @@ class Discovery:
             self._change_events.discard(changed)
             if not clusterwide:
                 self._namespaces[patterns] = frozenset(namespaces)
-            watchers += scans.tasks.values()
+            watchers += scans.tasks
             for watcher in watchers:
                 watcher.cancel()
             await asyncio.gather(*watchers, return_exceptions=True)
@@ -436,12 +441,31 @@ class Discovery:
         known = [resource for found in self._known.values() for resource in found]
         return unresolved(selectors, known, self._failing_groups() | (set() if self._has_groups else {"/apis"}))
 
+    def _lookup_errors(self, selectors: Iterable[ResourceSelector]) -> dict[ResourceSelector, ApiError]:
+        failed = self._failing_groups()
+        return {one: lookup_error(one, self._candidates(one), failed & {one.group}) for one in selectors}
+
+    def _candidates(self, selector: ResourceSelector) -> Sequence[Resource]:
+        """Return the known resources of the API groups that a selector could match."""
+        if selector.group is None:
+            return [resource for found in self._known.values() for resource in found]
+        return self._known.get(selector.group, ())
+
+    async def _scan_for_lookup(self, group: str, exists: bool | None) -> None:
+        if exists:
+            await self._scan_groups({group})
+        elif exists is None:
+            self._failed.add(group)
+        else:
+            self._known.pop(group, None)
+            self._failed.discard(group)
+
     def _failing_groups(self) -> set[str]:
         return self._failed | self._incomplete_groups()
 
     def _is_known(self, selector: ResourceSelector) -> bool:
         """Return whether the last scan of a resource's group has found it, and is still current."""
-        return selector.group not in self._stale and bool(selector.select(self._known.get(selector.group or "", ())))
+        return selector.group not in self._stale and bool(selector.select(self._candidates(selector)))
 
     def _must_poll(self, selectors: Iterable[ResourceSelector]) -> bool:
         """
@@ -481,12 +505,20 @@ class Discovery:
             if watcher.done():
                 watcher.result()
 
-    async def _resolve_watchable(self, selectors: Iterable[ResourceSelector]) -> dict[ResourceSelector, Resource]:
-        """Resolve each selector to the resource to watch, omitting the selectors that match no watchable resource."""
+    async def _resolve_watchable(
+        self, selectors: Iterable[ResourceSelector], named: Container[ResourceSelector]
+    ) -> dict[ResourceSelector, Resource]:
+        """
+        Resolve each selector to the resource to watch, omitting the selectors that match no watchable resource.
+
+        That is logged once for those that handlers have `named`. For the others, the objects report it.
+        """
         served: dict[ResourceSelector, Resource] = {}
         for selector in sorted(selectors, key=str):
             if (resource := await self._choose(selector)) is not None:
                 served[selector] = resource
+            elif selector in named and selector not in self._claims:
+                self._warn_of_unwatchable(selector)
         self._claims = served
         return dict(served)
 
@@ -533,19 +565,19 @@ class Discovery:
                 raise document
         if errors and ((is_required and self._failed >= groups) or any(error.status == 401 for error in errors)):
             raise errors[0]
-        for group in self._failed:
+        for group in self._failed & groups:
             self._warn_once(
                 group, f"The API group {group} can't be discovered; opkit continues with its last known resources."
             )
 
     async def _choose(self, selector: ResourceSelector) -> Resource | None:
         """
-        Return the resource to watch for a selector, or log once and return `None` if it matches none or several.
+        Return the resource to watch for a selector, or `None` if it matches none or several.
 
         A resource that was already watched is kept until its CRD is confirmed gone. A starting server returns
         incomplete discovery data, and trusting it would make all objects look deleted.
         """
-        known = [resource for found in self._known.values() for resource in found]
+        known = self._candidates(selector)
         before = self._claims.get(selector)
         if before is not None:
             if self._is_discovery_failing(before):
@@ -554,6 +586,10 @@ class Discovery:
                 return found_again
             return None if await self._is_gone(before, selector.version is not None) else before
         found = selector.select(known)
+        return found[0] if len(found) == 1 and found[0].verbs >= _REQUIRED_VERBS else None
+
+    def _warn_of_unwatchable(self, selector: ResourceSelector) -> None:
+        found = selector.select(self._candidates(selector))
         if not found:
             self._warn_once(
                 str(selector),
@@ -566,11 +602,8 @@ class Discovery:
                 str(selector),
                 f"{selector} is ambiguous ({names}), so opkit does not watch it: specify its group and version.",
             )
-        elif not found[0].verbs >= _REQUIRED_VERBS:
-            self._warn_once(str(selector), f"{found[0]} can't be listed and watched, so its handlers are not called.")
         else:
-            return found[0]
-        return None
+            self._warn_once(str(selector), f"{found[0]} can't be listed and watched, so its handlers are not called.")
 
     def _is_discovery_failing(self, resource: Resource) -> bool:
         """Return whether discovery is failing for a resource's group or version."""

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Awaitable, Callable, Collection, Sequence
 
 from opkit._core.api.protocol import Lookups
 from opkit._core.api.resource import ResourceSelector
 from opkit.errors import ApiError
+
+# Before more scans than this, one request finds the groups that exist. Objects can name any number of others.
+_FEW_GROUPS = 10
 
 
 class GroupScans:
@@ -17,15 +20,21 @@ class GroupScans:
     def __init__(
         self,
         lookups: Lookups,
-        scan: Callable[[set[str]], Awaitable[None]],
+        *,
+        list_groups: Callable[[], Awaitable[Sequence[str]]],
+        scan: Callable[[str, bool | None], Awaitable[None]],
         is_known: Callable[[ResourceSelector], bool],
     ) -> None:
-        """Create the tracker. `is_known` returns whether a resource has been discovered already."""
+        """
+        Create the tracker. `scan` gets a group, and whether it exists, or `None` if the list of groups has failed.
+        `is_known` returns whether a resource has been discovered already.
+        """
         self._lookups = lookups
+        self._list_groups = list_groups
         self._scan = scan
         self._is_known = is_known
-        self._answered: set[object] = set()
-        self.tasks: dict[str, asyncio.Task[None]] = {}
+        self._scanning: set[str] = set()
+        self.tasks: set[asyncio.Task[None]] = set()
         self.updated = asyncio.Event()
         """Set when a scan has ended, or the lookups have changed."""
 
@@ -36,21 +45,33 @@ class GroupScans:
     def answered(self) -> dict[object, ResourceSelector]:
         """Return the lookups that can be answered, and start the scans for the others."""
         self.updated.clear()
-        selectors = self._lookups.selectors
-        self._answered = {key for key, one in selectors.items() if key in self._answered or self._is_known(one)}
-        self.start({one.group or "" for key, one in selectors.items() if key not in self._answered})
-        return {key: one for key, one in selectors.items() if key in self._answered}
+        selectors, pending = self._lookups.selectors, self._lookups.pending
+        pending -= {key for key in pending if self._is_known(selectors[key])}
+        self.start({selectors[key].group or "" for key in pending})
+        return {key: selector for key, selector in selectors.items() if key not in pending}
 
     def start(self, groups: Collection[str]) -> None:
         """Scan API groups, except those whose scan is in progress."""
-        for group in sorted(groups):
-            if group not in self.tasks:
-                self.tasks[group] = asyncio.create_task(self._run(group), name=f"discovery of {group}")
+        asked: dict[str, list[object]] = {group: [] for group in sorted(groups) if group not in self._scanning}
+        for key in self._lookups.pending:
+            asked.get(self._lookups.selectors[key].group or "", []).append(key)
+        if asked:
+            self._scanning.update(asked)
+            task = asyncio.create_task(self._scan_all(asked), name="discovery of dynamic kinds")
+            self.tasks.add(task)
+            task.add_done_callback(self.tasks.discard)
 
-    async def _run(self, group: str) -> None:
-        asked = [key for key, selector in self._lookups.selectors.items() if selector.group == group]
-        with contextlib.suppress(ApiError):  # the group is then marked as failed
-            await self._scan({group})
-        del self.tasks[group]
-        self._answered.update(asked)
-        self.updated.set()
+    async def _scan_all(self, asked: dict[str, list[object]]) -> None:
+        try:
+            existing = set(await self._list_groups()) if len(asked) > _FEW_GROUPS else set(asked)
+        except ApiError:
+            existing = None
+
+        async def scan(group: str) -> None:
+            with contextlib.suppress(ApiError):  # the group is then marked as failed
+                await self._scan(group, None if existing is None else group in existing)
+            self._scanning.remove(group)
+            self._lookups.pending.difference_update(asked[group])
+            self.updated.set()
+
+        await asyncio.gather(*map(scan, asked))

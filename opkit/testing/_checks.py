@@ -24,6 +24,8 @@ from opkit.testing._references import Reference
 from opkit.testing._sources import HandlerModules
 from opkit.testing._virtual_time import VirtualLoop
 
+_RUNS_TO_CONVERGE = 5
+
 
 class Checkable(Replayable, Protocol):
     """Describe what the checks use of the injector, whose module imports this one."""
@@ -54,6 +56,12 @@ class Checkable(Replayable, Protocol):
     def _wait_until_idle(self, within: float, ignoring: frozenset[Trigger]) -> bool: ...
 
 
+def time_for_intervals(plan: Plan) -> float:
+    """Return the extra seconds that a check gives an operator to converge, because of `min_interval`."""
+    intervals = (one.min_interval or 0.0 for resource in plan.resources for one in resource.controllers)
+    return _RUNS_TO_CONVERGE * max(intervals, default=0.0)
+
+
 def check_idempotent(op: Checkable, ref: Reference) -> None:
     """Reconcile an object of an idle operator again, and raise `AssertionError` if anything changes."""
     is_periodic = op._is_busy(RESYNCS)
@@ -64,8 +72,7 @@ def check_idempotent(op: Checkable, ref: Reference) -> None:
             f"cannot reconcile {describe(op._target(ref))}: the operator rejected the request; is the "
             "object in its cache?"
         )
-    intervals = [one.min_interval or 0 for resource in op._plan.resources for one in resource.controllers]
-    within = 600 + max(intervals, default=0)
+    within = 600 + time_for_intervals(op._plan)
     if is_periodic:  # what later requeues write, such as a rotated key, is not a result of this run
         with op._running():
             op._wait_until_idle(within, PERIODIC)

@@ -16,6 +16,7 @@ from typing import Literal, Protocol
 
 from opkit._core.api.body import Raw
 from opkit._core.api.resource import Resource, ResourceSelector
+from opkit.errors import ApiError
 
 PatchType = Literal["merge", "json", "strategic"]
 
@@ -131,8 +132,8 @@ class Topology:
     """The resource names that can't be watched although their objects may exist, each with the reason."""
     answered: frozenset[object] = frozenset()
     """The keys of the `Lookups` that are reflected here."""
-    failed_groups: frozenset[str] = frozenset()
-    """The API groups of those lookups whose discovery has failed."""
+    lookup_errors: Mapping[ResourceSelector, ApiError] = dataclasses.field(default_factory=dict)
+    """Why some of those have no resource, as `lookup_error` describes it."""
 
     @classmethod
     def of(
@@ -141,10 +142,10 @@ class Topology:
         namespaces: Iterable[str | None],
         unresolved: Mapping[ResourceSelector, str] | None = None,
         answered: Iterable[object] = (),
-        failed_groups: Iterable[str] = (),
+        lookup_errors: Mapping[ResourceSelector, ApiError] | None = None,
     ) -> Topology:
         resources, reasons = frozenset(claims.values()), unresolved or {}
-        return cls(resources, frozenset(namespaces), claims, reasons, frozenset(answered), frozenset(failed_groups))
+        return cls(resources, frozenset(namespaces), claims, reasons, frozenset(answered), lookup_errors or {})
 
     def resource_for(self, selector: ResourceSelector) -> Resource | None:
         """Return the resource that a selector resolves to, or `None`."""
@@ -162,7 +163,8 @@ class Topology:
     def _shape(self) -> tuple[object, ...]:
         claims = {selector: resource.shape for selector, resource in self.claims.items()}
         resources = frozenset(resource.shape for resource in self.resources)
-        return resources, self.namespaces, claims, self.unresolved, self.answered
+        errors = {selector: error.message for selector, error in self.lookup_errors.items()}
+        return resources, self.namespaces, claims, self.unresolved, self.answered, errors
 
 
 class Lookups:
@@ -170,16 +172,20 @@ class Lookups:
 
     def __init__(self) -> None:
         self.selectors: dict[object, ResourceSelector] = {}
+        self.pending: set[object] = set()
+        """The keys whose API group has yet to be scanned. This outlasts a failure of discovery."""
         self._listeners: list[Callable[[], None]] = []
 
     def add(self, key: object, selector: ResourceSelector) -> None:
         """Ask for a resource. Each key gets an answer, even if another has the same selector."""
         self.selectors[key] = selector
+        self.pending.add(key)
         self._notify()
 
     def remove(self, key: object) -> None:
         """Undo `add`."""
         del self.selectors[key]
+        self.pending.discard(key)
         self._notify()
 
     @contextlib.contextmanager

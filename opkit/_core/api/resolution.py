@@ -16,6 +16,9 @@ _SUBRESOURCES = {
 }
 
 
+_UNWATCHABLE = "the server does not support list and watch for this resource"
+
+
 def resolution_error(selector: ResourceSelector, served: Sequence[Resource], failed: Collection[str] = ()) -> ApiError:
     """
     Return the error for a resource name that matches none of the API server's resources, or several.
@@ -51,10 +54,21 @@ def unresolved(
     reasons = {}
     for selector in selectors:
         if len(selector.select(served)) == 1:
-            reasons[selector] = "the server does not support list and watch for this resource"
+            reasons[selector] = _UNWATCHABLE
         elif not isinstance(error := resolution_error(selector, served, failed), NotFound):
             reasons[selector] = error.message
     return reasons
+
+
+def lookup_error(selector: ResourceSelector, served: Sequence[Resource], failed: Collection[str] = ()) -> ApiError:
+    """Return why a dynamic kind can't be watched: with status 404 if it has no objects, and 503 if that is unknown."""
+    if len(selector.select(served)) == 1:
+        return _bad_request("Unsupported", _UNWATCHABLE)
+    error = resolution_error(selector, served, failed)
+    if isinstance(error, NotFound):
+        return ApiError("the server does not serve it; install its CRD, or correct its name and API group", status=404)
+    is_served_otherwise = dataclasses.replace(selector, name=selector.name.lower(), version=None).select(served)
+    return error if error.status == 503 or is_served_otherwise else ApiError(error.message, status=404)
 
 
 def _bad_request(reason: str, message: str) -> ApiError:

@@ -407,6 +407,11 @@ class Parts:
         """Return whether there are admission or conversion webhooks, not counting those of kopf."""
         return bool(self.webhooks or self.conversions)
 
+    @property
+    def has_dynamic_kinds(self) -> bool:
+        """Return whether `owns=` or a references function has `"*"`."""
+        return any(plan.any_references or any(one.owned_any for one in plan.controllers) for plan in self.resources)
+
     def named_resources(self) -> Iterator[ResourceSelector]:
         """Yield all watched resources, primary and secondary."""
         for plan in self.resources:

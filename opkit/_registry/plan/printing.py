@@ -229,7 +229,7 @@ def _summary(plan: Parts) -> str:
         f"{_count(each, 'watch', 'watches')} (cluster-wide or in each namespace)",
     ]
     own = ", ".join(counts) + (f"; {shared} if watches are shared" if shared != each else "")
-    if any(one.any_references or any(each.owned_any for each in one.controllers) for one in plan.resources):
+    if plan.has_dynamic_kinds:
         own += ', and one for each kind that "*" stands for'
     others = {"webhook": len(plan.webhooks) + len(plan.conversions), "kopf handler": len(plan.kopf_handlers)}
     found = [_count(number, what) for what, number in others.items() if number]

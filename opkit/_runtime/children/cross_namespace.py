@@ -353,7 +353,11 @@ class CrossNamespaceChildren:
         if not (parent.dynamic and parent.crosses_namespaces and parent.resource.namespaced):
             return
         key = parent.dynamic[0].record_key
-        if annotation_of(parent.dynamic[0].newest(self._owner), key) is None and await self.has_cached_anchor():
+        owner = parent.dynamic[0].newest(self._owner)
+        if annotation_of(owner, key) is not None or finalizer_name(self._author.operator) not in finalizers(owner):
+            return
+        anchors = await self._executor.server.resolve(ANCHORS.resource)
+        if await self._read_anchor(anchors, self._anchor_name(identity(owner))) is not None:
             logger.warning(
                 "%s lacks the annotation %s, so children outside its namespace may be left behind, unless owns= names "
                 "their kind or the handler lists it. You can find them by the label %s.",

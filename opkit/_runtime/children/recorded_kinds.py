@@ -7,6 +7,7 @@ only says where to look: each child's own marks decide what happens to it.
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 from collections.abc import Collection, Iterable
 
@@ -37,6 +38,7 @@ class KindRecord:
         self._executor = executor
         self._outside = CrossNamespaceChildren(parent, executor)
         self._types: set[tuple[str, str]] = set()
+        self._changing = asyncio.Lock()
         self._listed: set[ResourceSelector] = set()
         if parent.is_reconciling:
             dynamic.after_success[identity(parent.raw)] = self._settle
@@ -91,7 +93,7 @@ class KindRecord:
             # Without a cache, only this shows that the kind can be listed.
             if watch.reader is not None and watch.reader.needs_refresh(self._owner):
                 await watch.reader.refresh(self._owner)
-        self._dynamic.hold(identity(self._owner), new)
+        self._dynamic.hold(identity(self._owner), kinds)
         try:
             return await self._change(added=kinds) or bool(new)
         except ObjectGone:
@@ -143,5 +145,6 @@ class KindRecord:
 
     async def _change(self, added: Collection[ResourceSelector], removed: Collection[ResourceSelector] = ()) -> bool:
         """Patch the owner if its record needs that, and return whether so."""
-        cached = self._dynamic.newest(self._owner)
-        return await self._dynamic.change_record(self._executor.writer, cached, added, removed) is not cached
+        async with self._changing:  # concurrent calls for several groups would conflict
+            cached = self._dynamic.newest(self._owner)
+            return await self._dynamic.change_record(self._executor.writer, cached, added, removed) is not cached

@@ -364,6 +364,7 @@ class ChildSync:
                 one for one in children if not (failures.blocks(one.manifest) or self._earlier_crds.of(one.manifest))
             ]
             self._has_waited |= await self._kinds.add(child.resource for child in ready)
+            outside = [child for child in outside if not failures.blocks(child.manifest)]  # an anchor implies a record
         if outside:
             await self._prepare_owner(outside)
         stored = []

@@ -99,15 +99,28 @@ class DynamicKinds:
         needs = self._declared_needs(raw) if raw is not None and self._selector.view.matches(raw) else ()
         after = dict.fromkeys(need.watch for need in needs)
         for watch in self._used.pop(uid, ()):
-            if watch not in after:
+            if watch in after:
+                continue
+            if raw is not None and self._may_have_children(uid, watch):
+                self._schedule(uid)  # to restore the record
+            # With `min_interval`, that run may be far off.
+            if raw is not None and self._scheduler.runs_here and watch.count_children and watch.count_children(uid):
+                after[watch] = None
+            else:
                 del watch.users[uid]
                 self._keep(watch)
-                if watch.count_children is not None and watch.count_children(uid):
-                    self._schedule(uid)  # to restore the record while the cache still shows the children
         for watch in after:
             watch.users[uid] = None
         if after:
             self._used[uid] = list(after)
+
+    def _may_have_children(self, uid: str, watch: DynamicWatch) -> bool:
+        """Return whether an object has a cached child of a kind, or this process may just have written one."""
+        if watch.reader is None or watch.count_children is None:
+            return False
+        if watch.count_children(uid) or watch.kind in self._held.get(uid, ()):
+            return True
+        return self._scheduler.runs_here and watch.reader.count(uid) is None
 
     def watch_of(self, kind: ResourceSelector, reference: Reference | None = None) -> DynamicWatch:
         """Return the watch of a kind, and start it if needed."""
@@ -226,14 +239,14 @@ class DynamicKinds:
                 if limit == _WAIT_IN_RUN:
                     self._hurries_until = self._clock.now() + _WAIT_IN_QUEUE
 
-    def end_of_wait(self, primary: Raw) -> float | None:
-        """Return the time until which an object's run should wait for lists. It is queued again when they end."""
+    def end_of_wait(self, primary: Raw) -> tuple[float, ResourceSelector] | None:
+        """Return until when, at most, an object's run waits for which kind. It is queued again when the list ends."""
         if not self._scheduler.runs_here:
             return None
         for need in filter(self._is_pending, self.needs(primary)):
             if (end := need.watch.started + _WAIT_IN_QUEUE) > self._clock.now():
                 self._note_waiting(identity(primary), need)
-                return end
+                return end, need.watch.kind
         return None
 
     def problem(self, primary: Raw, need: Need) -> ApiError | None:

@@ -34,7 +34,7 @@ class DynamicWatch:
     changed: asyncio.Event = dataclasses.field(default_factory=asyncio.Event)
     is_looked_up: bool = False
     unserved: ApiError | None = None
-    """Why the kind has no watch: status 404 if its CRD is missing, 503 if discovery fails, and otherwise 400."""
+    """Why the kind has no watch: status 404 if it does not exist, 503 if discovery fails, and otherwise 400."""
     reader: ObjectReader | None = None
     """The reader of the cache. A kind that `owns=` also names has none here, nor has one that is only awaited."""
     progress: WatchProgress | None = None

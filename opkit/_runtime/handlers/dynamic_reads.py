@@ -36,7 +36,7 @@ def _may_hide(watch: DynamicWatch, selector: ResourceSelector, is_reconcile: boo
         return False  # its reader decides, and a kind that is not served has no children
     if watch.reader is not None:
         return selector.matches_kind(watch.reader.resource)
-    # A missing CRD must not block a deletion.
+    # A missing CRD or a typo must not block a deletion.
     is_absent = watch.unserved is not None and watch.unserved.status == 404
     return selector.may_equal(watch.kind) and (is_reconcile or not is_absent)
 

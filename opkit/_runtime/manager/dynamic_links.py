@@ -13,7 +13,6 @@ from opkit._runtime.dynamic.kinds import DynamicKinds
 from opkit._runtime.dynamic.watch import DynamicWatch
 from opkit._runtime.manager.links import Link, Linker
 from opkit._runtime.manager.served_resource import Controller, ServedResource
-from opkit.errors import ApiError
 
 _Wanted = tuple[ServedResource, Controller, DynamicKinds, DynamicWatch]
 
@@ -72,16 +71,8 @@ class DynamicLinks:
         self._obsolete.clear()
         for *_, dynamic, watch in self._wanted:
             watch.is_looked_up = True
-            watch.unserved = _why_unserved(watch.kind, topology)
+            watch.unserved = topology.lookup_errors.get(watch.kind)
             if watch.progress is not None and watch.progress.scopes != watch.scopes:
                 watch.started = self._now()
             watch.scopes = watch.progress.scopes if watch.progress is not None else frozenset()
             dynamic.on_change(watch)
-
-
-def _why_unserved(kind: ResourceSelector, topology: Topology) -> ApiError | None:
-    if topology.resource_for(kind) is not None:
-        return None
-    if (reason := topology.unresolved.get(kind)) is None:
-        return ApiError("the server does not serve it; install its CRD, or correct its name and API group", status=404)
-    return ApiError(reason, status=503 if kind.group in topology.failed_groups else 400)

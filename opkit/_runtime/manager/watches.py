@@ -170,7 +170,9 @@ class Watches:
     async def _follow(self) -> None:
         selectors = frozenset(self._plan.named_resources())
         cluster = self._runtime.cluster
-        topologies = cluster.topology(selectors, self._namespaces, self._clusterwide, self._runtime.dynamic_watches)
+        # A program's own cluster may not know this argument.
+        lookups = [self._runtime.dynamic_watches] if self._plan.has_dynamic_kinds else []
+        topologies = cluster.topology(selectors, self._namespaces, self._clusterwide, *lookups)
         async with contextlib.aclosing(topologies):
             async for topology in topologies:
                 await self._adjust(topology)

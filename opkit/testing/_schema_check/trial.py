@@ -12,6 +12,7 @@ from opkit._core.api import conditions
 from opkit._core.api.body import Raw
 from opkit._core.api.patches import merged
 from opkit.errors import ApiError
+from opkit.testing._checks import time_for_intervals
 from opkit.testing._cluster_state import ACTIVITY_KINDS, Key, State
 from opkit.testing._harness import Harness
 from opkit.testing._references import Handle
@@ -216,7 +217,7 @@ class Trial:
     def _run(self, timeout: float = TIMEOUT, working_templates: set[str] | None = None) -> None:
         """Run the operator, and make its workloads ready, unless their Pods fail."""
         op = self._op
-        deadline = op.now + timeout
+        deadline = op.now + timeout + time_for_intervals(op._plan)
         polls = 0
         seen = None
         for _ in range(_MAX_SCHEDULER_STEPS if self._schedule else _MAX_STEPS):

@@ -12,6 +12,7 @@ from opkit._apiserver.faults import FaultPlan
 from opkit._core.reconcile.triggers import Trigger
 from opkit._crd.library_objects import is_library_object
 from opkit._registry.plan.parts import Handler, KopfHandler
+from opkit.testing._checks import time_for_intervals
 from opkit.testing._cluster_state import Key
 from opkit.testing._hooks import Hooks, MethodCall
 from opkit.testing._injector import FakeEventInjector
@@ -109,7 +110,8 @@ class Controls:
         """Advance virtual time while a condition holds, for at most `RECOVERY_TIME` after the scheduled runs."""
         delays = [request.due_in for request in self.process.operator.pending() if not request.triggers <= RESYNCS]
         with self.injector._running():
-            self.injector._run_while(condition, self.loop.time() + max(delays, default=0) + RECOVERY_TIME)
+            allowed = RECOVERY_TIME + time_for_intervals(self.plan)
+            self.injector._run_while(condition, self.loop.time() + max(delays, default=0) + allowed)
 
     def reconcile_all(self) -> None:
         """Reconcile each cached object once, as a resync does."""

@@ -548,7 +548,7 @@ def test_a_lookup_whose_group_hangs_delays_nothing_else(scenario, mocker):
     one.go(15)
     one.server.change()
     one.go(1)
-    assert "discovery failed" in one.topologies[-1].unresolved[slow] and "slow.com" in one.topologies[-1].failed_groups
+    assert one.topologies[-1].lookup_errors[slow].status == 503
 
 
 def test_a_lookup_is_polled_for_without_a_crd_event(scenario):
@@ -560,3 +560,28 @@ def test_a_lookup_is_polled_for_without_a_crd_event(scenario):
     one.server.found["example.com"] = [V1]
     one.go(30)
     assert "webs.example.com" in one.last
+
+
+@pytest.mark.rule("13.39")
+def test_many_missing_groups_need_one_request_and_log_nothing(scenario, caplog):
+    one = scenario.follow(OTHER)
+    one.go(100)
+    one.server.asked.clear()
+    for number in range(300):
+        one.lookups.add(number, ResourceSelector("things", f"group{number}.com"))
+    one.lookups.add("real", FLOATING)
+    one.go(1)
+    assert [what for what, _ in one.server.asked] == ["groups", "example.com"]
+    assert [error.status for error in one.topologies[-1].lookup_errors.values()] == [404] * 300
+    assert "webs.example.com" in one.last and not caplog.text
+
+
+def test_a_lookup_stays_answered_while_discovery_starts_again(scenario):
+    one = scenario.follow(OTHER)
+    one.lookups.add("web", FLOATING)
+    one.go(1)
+    one.server.change()
+    one.server.changes.put_nowait(Unreachable("gone"))
+    seen = len(one.topologies)
+    one.go(5)
+    assert one.topologies[seen:] and all(FLOATING in topology.claims for topology in one.topologies[seen:])

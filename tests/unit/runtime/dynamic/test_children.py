@@ -1,5 +1,7 @@
 """Test `owns="*"` and the record of kinds."""
 
+import asyncio
+
 import pytest
 
 import opkit
@@ -22,6 +24,7 @@ from tests.unit.runtime.dynamic.bundles import (
     target,
     watched,
 )
+from tests.unit.sharedqueue.group import Group
 
 pytestmark = pytest.mark.rule("13.36", "13.37")
 
@@ -337,6 +340,16 @@ def test_the_record_of_a_paused_object_is_restored(registry, event_injector):
     assert record(op) == "configmaps"
 
 
+def test_a_worker_warns_of_a_removed_record(registry, caplog):
+    with Group(installer(registry, cross_namespace=True)) as group:
+        group.start("worker")
+        group.add(*SHOP, spec={"objects": [PRIORITY]})
+        group.advance(30)
+        group.modify(SHOP, {"metadata": {"annotations": None}, "spec": {"objects": [CONFIG]}})
+        group.advance(30)
+    assert f"lacks the annotation {RECORD}" in caplog.text
+
+
 def test_a_record_that_was_removed_during_an_outage_gets_a_warning(registry, event_injector, caplog):
     op = installed(event_injector(installer(registry, cross_namespace=True)), PRIORITY, CONFIG)
     assert not caplog.text
@@ -377,3 +390,42 @@ def test_a_child_that_is_not_synced_gets_a_warning(registry, event_injector, cap
     installed(event_injector(named(registry)))
     (message,) = caplog.messages
     assert "covers only the children of cluster.sync(), so changes of ConfigMap default/settings" in message
+
+
+def test_concurrent_groups_record_their_kinds_in_turn(registry, event_injector):
+    parts = [child(f"Part{number}", "a", "parts.example.com/v1") for number in range(12)]
+
+    @opkit.reconcile(BUNDLES, owns="*", registry=registry)
+    async def reconcile(cluster):
+        await asyncio.gather(*(cluster.sync([part], group=part["kind"]) for part in parts))
+
+    op = event_injector(named(registry))
+    op.apply(*(crd(part["kind"]) for part in parts))
+    op.fail("patch", "bundles").delay(0.1, n=100)
+    installed(op)
+    assert len(record(op).split()) == len(op.writes(SHOP)) == 12
+
+
+def test_a_record_that_is_removed_while_the_child_is_written_is_restored(registry, event_injector):
+    op = event_injector(installer(registry))
+    op.fail("apply", "configmaps").delay(1)
+    op.add(*SHOP, spec={"objects": [CONFIG]})
+    op.advance(0.5)
+    op.modify(SHOP, {"metadata": {"annotations": None}})
+    op.settle()
+    assert record(op) == "configmaps"
+
+
+def test_the_watch_of_an_unrecorded_child_outlasts_a_long_interval(registry, event_injector):
+    op = installed(event_injector(installer(registry, min_interval=900)), CONFIG)
+    op.modify(SHOP, {"metadata": {"annotations": None}, "spec": {"objects": []}})
+    op.advance(1000)
+    assert not op.exists("configmaps", "settings")
+
+
+def test_a_child_that_was_never_written_causes_no_anchor_or_warning(registry, event_injector, caplog):
+    op = event_injector(installer(registry, cross_namespace=True))
+    op.fail("list", "priorityclasses").times(1_000_000, status=403)
+    op.add(*SHOP, spec={"objects": [PRIORITY]})
+    op.advance(60)
+    assert not op.writes(SHOP) and "lacks the annotation" not in caplog.text

@@ -170,13 +170,14 @@ def test_a_missing_kind_fails_until_its_crd_is_installed(registry, event_injecto
     assert op.get(SHOP).status["color"] == "none"
 
 
-def test_a_missing_crd_does_not_block_a_finalizer(registry, event_injector):
+@pytest.mark.parametrize("body", [WIDGET, child("Secrett", "knob")])
+def test_a_missing_or_misspelled_kind_does_not_block_a_finalizer(registry, event_injector, body):
     @opkit.finalizer(BUNDLES, registry=registry)
     async def clean_up(secondary):
-        assert secondary(("parts.example.com/v1", "Widget"), "knob") is None
+        assert secondary((body["apiVersion"], body["kind"]), "knob") is None
 
     op = event_injector(follower(registry))
-    op.add(*SHOP, spec={"targetRef": target(WIDGET)})
+    op.add(*SHOP, spec={"targetRef": target(body)})
     op.drain()
     op.delete(SHOP)
     op.drain()

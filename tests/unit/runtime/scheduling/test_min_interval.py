@@ -11,6 +11,7 @@ import opkit
 from opkit._endpoints.status.decisions import describe_decisions
 from opkit.testing import FakeEventInjector
 from tests.support.sizes import cases
+from tests.unit.runtime.dynamic.bundles import child, crd
 from tests.unit.sharedqueue.group import Group
 
 pytestmark = pytest.mark.rule("6.17")
@@ -128,6 +129,31 @@ def test_check_idempotent_waits_for_a_long_interval(registry, event_injector):
     runs, op = Runs(registry, min_interval=3600), event_injector(registry)
     op.check_idempotent(op.add(*APP, spec={}))
     assert runs.times() == [0, 3600]
+
+
+def declare_copier(registry):
+    @opkit.reconcile(*APPS, owns="configmaps", min_interval=900, registry=registry)
+    async def reconcile(name, spec, cluster):
+        data = {"size": str(spec.get("size"))}
+        await cluster.sync([{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": data}])
+
+
+@pytest.mark.opkit_faults
+def test_the_fault_search_allows_for_a_long_interval(registry, event_injector):
+    declare_copier(registry)
+    op = event_injector(registry)
+    op.add(*APP, spec={"size": 1})
+    op.settle(within=3000)
+    assert op.get("configmaps", "a")["data"] == {"size": "1"}
+
+
+def test_check_schema_allows_for_a_long_interval(registry, event_injector):
+    declare_copier(registry)
+    op, definition = event_injector(registry), crd("App", group="example.com")
+    spec = {"type": "object", "properties": {"size": {"type": "integer"}}}
+    definition["spec"]["versions"][0]["schema"] = {"openAPIV3Schema": {"type": "object", "properties": {"spec": spec}}}
+    op.apply(definition)
+    assert "variants" in op.check_schema(child("App", "a", "example.com/v1", spec={"size": 1}))
 
 
 def test_explain_shows_the_wait(registry, event_injector):
