@@ -36,7 +36,7 @@ async def measure(options: Options) -> Row:
     rounds = options.size(1, 3, options.rounds)
     results = {}
     for title, scenario in SCENARIOS.items():
-        n = options.size(scenario.n // 4, scenario.n, options.objects)
+        n = scenario.n if scenario.has_fixed_size else options.size(scenario.n // 4, scenario.n, options.objects)
         costs = await result_of(sys.executable, "-m", "benchmarks.simulated.growth", title, str(n), str(rounds))
         results[title] = (n, costs)
     return summarize(results)

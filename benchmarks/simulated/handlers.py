@@ -44,6 +44,10 @@ def with_children(wrap: Callable[[Any], Any] = lambda child: child, *, namespace
     return reconciling(reconcile, owns=["configmaps"], cross_namespace=namespace is not None)
 
 
+async def sync_child_of_any_kind(name: str, spec: Any, cluster: opkit.Cluster) -> None:
+    await cluster.sync([{**spec["type"], "metadata": {"name": name}, "spec": {"revision": spec["revision"]}}])
+
+
 async def sync_and_read_child(name: str, cluster: opkit.Cluster, secondary: opkit.Secondary) -> None:
     await cluster.sync([{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}}])
     assert secondary("configmaps", name)
@@ -83,6 +87,21 @@ def with_references(*, protect: bool = False) -> opkit.Registry:
     @opkit.references("secrets", of=WIDGETS, protect=protect, registry=registry)
     def secrets(spec: Any) -> list[str]:
         return list(spec["secrets"])
+
+    return registry
+
+
+def with_reference_to_any_kind() -> opkit.Registry:
+    """Read the object that has the Widget's name and the kind in `spec.type`."""
+
+    async def reconcile(name: str, spec: Any, secondary: opkit.Secondary) -> None:
+        assert secondary((spec["type"]["apiVersion"], spec["type"]["kind"]), name)
+
+    registry = reconciling(reconcile)
+
+    @opkit.references("*", of=WIDGETS, registry=registry)
+    def target(name: str, spec: Any) -> dict[str, str]:
+        return {**spec["type"], "name": name}
 
     return registry
 

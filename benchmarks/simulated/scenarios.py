@@ -37,6 +37,8 @@ class Scenario:
     exempt: tuple[str, ...] = ()
     reason: str = ""
     fails: bool = False
+    has_fixed_size: bool = False
+    """Whether `n` also holds in a short run, and with `--objects`."""
 
 
 SCENARIOS: dict[str, Scenario] = {}
@@ -84,6 +86,20 @@ def _one_by_one(op: Simulation, change: Callable[[Any], object], items: Iterable
 def _delete_widgets(op: Simulation) -> None:
     _one_by_one(op, op.delete, [("widgets", widget.name) for widget in op.list("widgets")])
     assert not op.list("widgets")
+
+
+def _add_crd(op: Simulation, name: str) -> dict[str, str]:
+    """Install a CRD in an API group of its own, and return the type of its objects."""
+    group, kind = f"{name}.example.com", name.capitalize()
+    schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+    spec = {
+        "group": group,
+        "scope": "Namespaced",
+        "names": {"plural": f"{name}s", "kind": kind},
+        "versions": [{"name": "v1", "served": True, "storage": True, "schema": schema}],
+    }
+    op.add("customresourcedefinitions", f"{name}s.{group}", spec=spec)
+    return {"apiVersion": f"{group}/v1", "kind": kind}
 
 
 @_scenario("create n owners", 60)
@@ -194,6 +210,20 @@ def _each_child(n: int) -> Steps:
     _one_by_one(op, lambda child: op.modify(("configmaps", child.name), _NEW_LABEL), op.list("configmaps"))
 
 
+@_scenario("add n kinds of children, and change each child", 5, has_fixed_size=True)
+def _kinds_of_children(n: int) -> Steps:
+    op = _operator(handlers.reconciling(handlers.sync_child_of_any_kind, owns="*"))
+    op.advance(1)
+    yield op
+
+    def add_kind(name: str) -> None:
+        op.add("widgets", name, spec={"type": _add_crd(op, name), "revision": 1})
+
+    _one_by_one(op, add_kind, _names(n))
+    _one_by_one(op, lambda name: op.modify(("widgets", name), {"spec": {"revision": 2}}), _names(n))
+    assert all(op.get(f"{name}s", name).spec["revision"] == 2 for name in _names(n))
+
+
 @_scenario("create n external resources", 20)
 def _create_external(n: int) -> Steps:
     yield (op := _operator(handlers.with_external(set())))
@@ -223,6 +253,23 @@ def _references(n: int) -> Steps:
     (widget,) = _converge(op, 1, secrets=[op.add("secrets", name).name for name in _names(n)])
     yield op
     op.trigger(widget)
+
+
+@_scenario("refer to n new kinds, and change each target", 5, has_fixed_size=True)
+def _referenced_kinds(n: int) -> Steps:
+    op = _operator(handlers.with_reference_to_any_kind())
+    op.advance(1)
+    yield op
+
+    def add_kind(name: str) -> None:
+        target_type = _add_crd(op, name)
+        op.add({**target_type, "metadata": {"name": name}})
+        op.add("widgets", name, spec={"type": target_type})
+
+    _one_by_one(op, add_kind, _names(n))
+    earlier = len(op.calls())
+    _one_by_one(op, lambda name: op.modify((f"{name}s", name), _NEW_LABEL), _names(n))
+    assert len(op.calls()) == earlier + n
 
 
 @_scenario("n objects get one provider", 100)
