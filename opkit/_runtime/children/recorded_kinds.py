@@ -106,13 +106,18 @@ class KindRecord:
         unlisted = [
             need.watch for need in self._dynamic.child_needs(self._owner) if need.watch.kind not in self._listed
         ]
-        if not unlisted:
+        # Beside the finalizer, a missing record would look lost. The deletion of the anchor leads to another run.
+        if not unlisted or (self._has_finalizer() and not self._listed):
             return
         # Also the caches of other controllers, which may see further namespaces.
         in_use = self._dynamic.kinds_with_children(identity(self._owner))
         removed = [watch.kind for watch in unlisted if watch.kind not in in_use and await self._has_no_child(watch)]
         with contextlib.suppress(ObjectGone):
             await self._change((), removed)
+
+    def _has_finalizer(self) -> bool:
+        """Return whether the owner has the finalizer for cross-namespace children."""
+        return finalizer_name(self._executor.state.author.operator) in finalizers(self._dynamic.newest(self._owner))
 
     async def _has_no_child(self, watch: DynamicWatch) -> bool:
         owner, reader = self._owner, watch.reader
@@ -128,8 +133,7 @@ class KindRecord:
             if reader.read(owner) or reader.omission(owner) is not None:
                 return False
             # No garbage collector would delete a child that is left in an unwatched namespace.
-            has_outside = finalizer_name(self._executor.state.author.operator) in finalizers(owner)
-            return not (has_outside and await self._outside.list_everywhere(reader.resource))
+            return not (self._has_finalizer() and await self._outside.list_everywhere(reader.resource))
         except (NotSynced, Forbidden):
             self._dynamic.problem(owner, Need(watch, None))  # to try again once it is listed
             return False

@@ -5,7 +5,7 @@ from __future__ import annotations
 import functools
 from collections.abc import Collection
 
-from opkit._core.api.body import Raw, finalizers
+from opkit._core.api.body import Raw
 from opkit._core.api.children import annotation_of
 from opkit._core.api.marks import KINDS_PREFIX
 from opkit._core.api.resource import Resource, ResourceSelector
@@ -46,9 +46,7 @@ def recording(
             f"the annotation {key} would name more than {MAX_RECORDED} kinds; first list fewer, so that the old "
             "children are pruned, or remove the kinds without a child from it"
         )
-    # An empty value tells a finalizer that the record was not lost.
-    text = " ".join(sorted(map(str, after))) if after or finalizers(owner) else None
-    return None if after == before else annotating(owner, key, text)
+    return None if after == before else annotating(owner, key, " ".join(sorted(map(str, after))) or None)
 
 
 def kind_of(resource: Resource) -> ResourceSelector:

@@ -581,7 +581,10 @@ def test_a_lookup_stays_answered_while_discovery_starts_again(scenario):
     one.lookups.add("web", FLOATING)
     one.go(1)
     one.server.change()
-    one.server.changes.put_nowait(Unreachable("gone"))
+    one.go(0)
+    one.server.found["other.com"] = Unreachable("gone")
     seen = len(one.topologies)
+    one.go(0.3)
+    one.server.found["other.com"] = [OTHERS]
     one.go(5)
     assert one.topologies[seen:] and all(FLOATING in topology.claims for topology in one.topologies[seen:])

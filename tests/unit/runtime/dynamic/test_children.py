@@ -297,7 +297,7 @@ def test_a_crd_and_its_object_are_installed_in_one_run(registry, event_injector)
     assert record(op) == "customresourcedefinitions.apiextensions.k8s.io widgets.parts.example.com"
     set_objects(op)
     op.settle()
-    assert not record(op)
+    assert record(op) is None
 
 
 def test_a_child_is_repaired_and_pruned_after_its_version_is_removed(registry, event_injector):
