@@ -371,6 +371,8 @@ class Discovery:
     ) -> AsyncGenerator[Topology, None]:
         """
         Yield the resources and namespaces that the operator can watch: once at the start, and again after each change.
+
+        Each of the `lookups` is included once its API group has been scanned.
         """
         changed = asyncio.Event()
         self._change_events.add(changed)
@@ -405,14 +407,10 @@ class Discovery:
                 delay, scanned = next(rescan_delays, None), _now()
                 while True:  # a lookup needs another topology, but no rescan
                     answered = scans.answered()
-                    wanted = selectors.union(answered.values())
-                    claims = await self._resolve_watchable(wanted, selectors)
-                    reasons = self._unresolved(selectors - claims.keys())
-                    errors = self._lookup_errors(one for one in answered.values() if one not in claims)
-                    current = Topology.of(claims, namespaces, reasons, answered, errors)
-                    if current != last:
+                    if (current := await self._current(selectors, answered, namespaces)) != last:
                         last = current
                         yield current
+                    wanted = selectors.union(answered.values())
                     wait = delay or (_RESCAN_DELAYS[-1] if self._must_poll(wanted) else None)
                     await self._wait([changed, scans.updated], watchers, wait and max(0.0, scanned + wait - _now()))
                     if changed.is_set() or not scans.updated.is_set():
@@ -437,13 +435,22 @@ class Discovery:
                 watcher.cancel()
             await asyncio.gather(*watchers, return_exceptions=True)
 
+    async def _current(
+        self,
+        named: frozenset[ResourceSelector],
+        answered: Mapping[object, ResourceSelector],
+        namespaces: set[str | None],
+    ) -> Topology:
+        """Return the topology that the last scans show."""
+        claims = await self._resolve_watchable(named.union(answered.values()), named)
+        failed = self._failing_groups()
+        missing = (one for one in answered.values() if one not in claims)
+        errors = {one: lookup_error(one, self._candidates(one), failed & {one.group}) for one in missing}
+        return Topology.of(claims, namespaces, self._unresolved(named - claims.keys()), answered, errors)
+
     def _unresolved(self, selectors: Iterable[ResourceSelector]) -> dict[ResourceSelector, str]:
         known = [resource for found in self._known.values() for resource in found]
         return unresolved(selectors, known, self._failing_groups() | (set() if self._has_groups else {"/apis"}))
-
-    def _lookup_errors(self, selectors: Iterable[ResourceSelector]) -> dict[ResourceSelector, ApiError]:
-        failed = self._failing_groups()
-        return {one: lookup_error(one, self._candidates(one), failed & {one.group}) for one in selectors}
 
     def _candidates(self, selector: ResourceSelector) -> Sequence[Resource]:
         """Return the known resources of the API groups that a selector could match."""

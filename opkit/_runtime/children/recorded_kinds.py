@@ -68,19 +68,19 @@ class KindRecord:
         """Start the watches of these kinds, and wait briefly for their lists."""
         namespace = None if self._parent.crosses_namespaces else metadata(self._owner).get("namespace")
         watches = [self._dynamic.watch_of(kind_of(one)) for one in resources]
-        await self._dynamic.wait(Need(watch, namespace) for watch in watches)
+        await self._dynamic.waits.wait(Need(watch, namespace) for watch in watches)
 
     def note_missing(self, manifest: Raw) -> None:
         """Have the owner reconciled once the API server serves the kind of a manifest."""
         selector = selector_of_kind(manifest["apiVersion"], manifest["kind"])
         if "." in (selector.group or ""):  # as in the group of every CRD
-            self._dynamic.await_kind(identity(self._owner), selector)
+            self._dynamic.waits.await_kind(identity(self._owner), self._dynamic.watch_of(selector))
 
     def check(self, resource: Resource, manifest: Raw) -> None:
         """Raise `ApiError` for a child that could be neither repaired nor pruned."""
         if self.covers(resource):
             need = Need(self._dynamic.watch_of(kind_of(resource)), metadata(manifest).get("namespace"))
-            if (error := self._dynamic.problem(self._owner, need)) is not None:
+            if (error := self._dynamic.waits.problem(identity(self._owner), need)) is not None:
                 raise error
 
     async def add(self, resources: Iterable[Resource]) -> bool:
@@ -135,7 +135,7 @@ class KindRecord:
             # No garbage collector would delete a child that is left in an unwatched namespace.
             return not (self._has_finalizer() and await self._outside.list_everywhere(reader.resource))
         except (NotSynced, Forbidden):
-            self._dynamic.problem(owner, Need(watch, None))  # to try again once it is listed
+            self._dynamic.waits.problem(identity(owner), Need(watch, None))  # to try again once it is listed
             return False
 
     async def _has_crd(self, kind: ResourceSelector) -> bool:

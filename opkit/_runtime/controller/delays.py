@@ -28,8 +28,9 @@ class Delays:
             return await self.run(request)
         if self.min_interval is not None and (due := self.min_interval.end_of_wait(raw)) is not None:
             return self._delayed(request, due, f"min_interval is {self.min_interval.seconds:g} s")
-        if self.dynamic is not None and (wait := self.dynamic.end_of_wait(raw)) is not None:
-            return self._delayed(request, wait[0], f"it waits up to that long for the list of {wait[1]}")
+        if self.dynamic is not None and (wait := self.dynamic.waits.end_of_wait(request.key, self.dynamic.needs(raw))):
+            due, kind = wait
+            return self._delayed(request, due, f"it waits up to that long for the list of {kind}")
         return await self.run(request)
 
     def _delayed(self, request: Request, due: float, why: str) -> Request:

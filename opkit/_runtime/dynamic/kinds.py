@@ -7,37 +7,27 @@ kind in advance, or keep it from expiring.
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import functools
-import math
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping
 from typing import Protocol
 
 from opkit._core.api.body import Raw, identity, metadata
 from opkit._core.api.resource import Resource, ResourceSelector, TrackedResource
-from opkit._core.reconcile.triggers import Trigger
 from opkit._core.timing.clock import Clock
 from opkit._registry.plan.parts import ControllerPlan, Reference
 from opkit._runtime.cache.progress import Scope
 from opkit._runtime.dynamic.record import record_key, recorded_kinds, recording
+from opkit._runtime.dynamic.waits import Waits
 from opkit._runtime.dynamic.watch import DynamicWatch, DynamicWatches, Need
 from opkit._runtime.resource.object_reader import ObjectReader
 from opkit._runtime.resource.selection import ControllerSelector
 from opkit._runtime.scheduling.scheduler import Scheduler
 from opkit._runtime.writer import finalizer_list
 from opkit._runtime.writer.writer import Writer
-from opkit.errors import ApiError, Forbidden
 
 # Seconds for which an unused watch stays.
 _LINGER = 600.0
-
-# Seconds from the start of a watch until which its list is awaited: by an active run, and by one in the queue.
-_WAIT_IN_RUN = 2.0
-_WAIT_IN_QUEUE = 30.0
-
-# The limit for an active run after another has just waited in vain, because many kinds can hang at once.
-_SHORT_WAIT = 0.05
 
 
 class References(Protocol):
@@ -53,7 +43,7 @@ class References(Protocol):
 
 
 class DynamicKinds:
-    """Ask API discovery for the kinds that a controller's objects need, and tell each object the state of its own."""
+    """Ask API discovery for the kinds that a controller's objects need."""
 
     def __init__(
         self,
@@ -73,7 +63,7 @@ class DynamicKinds:
         self.watches: dict[tuple[Reference | None, ResourceSelector], DynamicWatch] = {}
         self.named_kinds: Collection[tuple[str, str]] = ()
         """The groups and plurals that the names in `owns` have resolved to."""
-        self._hurries_until = -math.inf
+        self.waits = Waits(scheduler, clock)
         self._selector = selector
         self._scheduler = scheduler
         self._resource = resource
@@ -102,7 +92,7 @@ class DynamicKinds:
             if watch in after:
                 continue
             if raw is not None and self._may_have_children(uid, watch):
-                self._schedule(uid)  # to restore the record
+                self.waits.wake(uid)  # to restore the record
             # With `min_interval`, that run may be far off.
             if raw is not None and self._scheduler.runs_here and watch.count_children and watch.count_children(uid):
                 after[watch] = None
@@ -191,11 +181,13 @@ class DynamicKinds:
         added: Collection[ResourceSelector],
         removed: Collection[ResourceSelector] = (),
     ) -> Raw:
-        """Patch an owner if its record needs that, and return its body. Raises `ValueError` for too many kinds."""
+        """Patch an owner if its record needs that, and return its body. Raises `ValueError` if it can't be stored."""
         patch_of = functools.partial(recording, key=self.record_key, added=added, removed=removed)
-        return await finalizer_list.change(
-            writer, self._resource.current, owner, patch_of, self._selector.finalizer_manager
-        )
+        resource, manager = self._resource.current, self._selector.finalizer_manager
+        changed = await finalizer_list.change(writer, resource, owner, patch_of, manager)
+        if changed is not owner and patch_of(changed) is not None:
+            raise ValueError(f"the API server has not stored the annotation {self.record_key}; allow it in admission")
+        return changed
 
     async def restore_record(self, writer: Writer, owner: Raw) -> Raw:
         """Record the kinds of an owner's cached children, in case another client has removed them."""
@@ -220,81 +212,3 @@ class DynamicKinds:
         for watch in self.watches.values():
             if watch.waiting:
                 watch.waiting.pop(uid, None)
-
-    def _is_pending(self, need: Need) -> bool:
-        # With a shared queue, runs read from the API server.
-        return not need.watch.is_looked_up or (self._scheduler.runs_here and need.watch.is_listing(need.namespace))
-
-    async def wait(self, needs: Iterable[Need]) -> None:
-        """Wait for new watches. The limit counts from their start, so that one that hangs holds workers only once."""
-        limit = _SHORT_WAIT if self._clock.now() < self._hurries_until else _WAIT_IN_RUN
-        for need in filter(self._is_pending, needs):
-            if (remaining := need.watch.started + limit - self._clock.now()) <= 0:
-                continue
-            try:
-                async with asyncio.timeout(remaining):
-                    while self._is_pending(need):
-                        await need.watch.changed.wait()
-            except TimeoutError:
-                if limit == _WAIT_IN_RUN:
-                    self._hurries_until = self._clock.now() + _WAIT_IN_QUEUE
-
-    def end_of_wait(self, primary: Raw) -> tuple[float, ResourceSelector] | None:
-        """Return until when, at most, an object's run waits for which kind. It is queued again when the list ends."""
-        if not self._scheduler.runs_here:
-            return None
-        for need in filter(self._is_pending, self.needs(primary)):
-            if (end := need.watch.started + _WAIT_IN_QUEUE) > self._clock.now():
-                self._note_waiting(identity(primary), need)
-                return end, need.watch.kind
-        return None
-
-    def problem(self, primary: Raw, need: Need) -> ApiError | None:
-        """Return why a kind is not watched, if so. The object is then reconciled as soon as it is."""
-        if (cause := self._cause(need)) is None:
-            return None
-        self._note_waiting(identity(primary), need)
-        message = f"{need.watch.kind} can't be watched: {cause.message}"
-        if cause.status != 403:
-            return ApiError(message, status=cause.status)  # not `NotFound`, which would be about an object
-        if need.watch.reference is None:
-            message += ". Children also need get, create, patch and delete"
-        return Forbidden(message)
-
-    def _cause(self, need: Need) -> ApiError | None:
-        if not need.watch.is_looked_up:
-            return ApiError("API discovery has not finished yet", status=503)
-        if need.watch.unserved is not None:
-            return need.watch.unserved
-        for error in need.watch.list_errors(need.namespace) if self._scheduler.runs_here else ():
-            return error or ApiError("the first list has not finished yet", status=503)
-        return None
-
-    def await_kind(self, uid: str, kind: ResourceSelector) -> None:
-        """Reconcile an object once the API server serves the kind and version of a child."""
-        if self._scheduler.runs_here:
-            self.watch_of(kind).waiting.setdefault(uid, {})[None] = False
-
-    def _note_waiting(self, uid: str, need: Need) -> None:
-        if self._scheduler.runs_here:
-            need.watch.waiting.setdefault(uid, {})[need.namespace] = self._is_pending(need)
-
-    def on_change(self, watch: DynamicWatch) -> None:
-        """Wake the runs and the objects that have waited for a watch, after it has changed its state."""
-        watch.changed.set()
-        watch.changed.clear()
-        for uid, places in list(watch.waiting.items()):
-            for namespace, was_pending in places.items():
-                need = Need(watch, namespace)
-                if self._cause(need) is None or (was_pending and not self._is_pending(need)):
-                    del watch.waiting[uid]
-                    self._schedule(uid)
-                    break
-        is_listed = watch.progress is not None and not watch.is_listing(None)
-        if is_listed and not watch.was_listed and not self._scheduler.runs_here:
-            for uid in list(watch.users):
-                self._schedule(uid)  # a worker may have seen an object that was deleted before the list
-        watch.was_listed = is_listed
-
-    def _schedule(self, uid: str) -> None:
-        self._scheduler.schedule(uid, 0.0, Trigger.SECONDARY, reset_backoff=True)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from opkit._core.api.body import Raw
+from opkit._core.api.body import Raw, identity
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.bounded_dict import BoundedDict
@@ -25,7 +25,10 @@ Replay = Callable[[list[ObjectReader]], None]
 def check_read(dynamic: DynamicKinds, primary: Raw, selector: ResourceSelector, *, is_reconcile: bool) -> None:
     """Raise `NotSynced` if `secondary()` would miss objects, because their kind is not watched."""
     for need in dynamic.needs(primary):
-        if _may_hide(need.watch, selector, is_reconcile) and (error := dynamic.problem(primary, need)) is not None:
+        if (
+            _may_hide(need.watch, selector, is_reconcile)
+            and (error := dynamic.waits.problem(identity(primary), need)) is not None
+        ):
             raise NotSynced(error.message)
 
 
@@ -46,7 +49,7 @@ def check_references(dynamic: DynamicKinds, primary: Raw) -> None:
     for function in dynamic.references.values():
         function.check(primary)
     for need in dynamic.reference_needs(primary):
-        if (error := dynamic.problem(primary, need)) is not None:
+        if (error := dynamic.waits.problem(identity(primary), need)) is not None:
             raise NotSynced(error.message)
 
 

@@ -181,7 +181,7 @@ class Secondaries:
             if (dynamic := member.dynamic) is not None:
                 if handlers[0] is not self._plan.reconcile or is_deleting(primary):  # its record was not restored
                     dynamic.hold(identity(primary), dynamic.kinds_with_children(identity(primary)))
-                await dynamic.wait(dynamic.needs(primary))
+                await dynamic.waits.wait(dynamic.needs(primary))
             for reader in member._readers_of(primary):
                 if not reader.is_owned:
                     reader.hold(primary)

@@ -58,7 +58,7 @@ class DynamicLinks:
                 link = Link(controller, primary, secondary, declared.watch, declared.filters, watch.reference)
                 self._links[watch] = link
                 informer = self._linker.connect_dynamic(link, watch)
-                on_change: Callable[[], None] = functools.partial(dynamic.on_change, watch)
+                on_change: Callable[[], None] = functools.partial(dynamic.waits.on_change, watch)
                 link.register(informer.progress.on_change, on_change)
         self._obsolete += before.values()
         return {link.secondary.stores[link.options] for link in self._links.values()}
@@ -75,4 +75,4 @@ class DynamicLinks:
             if watch.progress is not None and watch.progress.scopes != watch.scopes:
                 watch.started = self._now()
             watch.scopes = watch.progress.scopes if watch.progress is not None else frozenset()
-            dynamic.on_change(watch)
+            dynamic.waits.on_change(watch)

@@ -429,3 +429,16 @@ def test_a_child_that_was_never_written_causes_no_anchor_or_warning(registry, ev
     op.add(*SHOP, spec={"objects": [PRIORITY]})
     op.advance(60)
     assert not op.writes(SHOP) and "lacks the annotation" not in caplog.text
+
+
+def test_no_child_is_written_if_admission_removes_the_record(registry, event_injector):
+    @opkit.mutate(BUNDLES, registry=registry)
+    async def strip(annotations, patch):
+        if RECORD in annotations:
+            patch.metadata.annotations[RECORD] = None
+
+    op = event_injector(installer(registry))
+    op.add(*SHOP, spec={"objects": [CONFIG]})
+    op.drain()
+    assert f"has not stored the annotation {RECORD}" in str(op.calls("reconcile")[-1].error)
+    assert not op.exists("configmaps", "settings")
