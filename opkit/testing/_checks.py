@@ -17,14 +17,13 @@ from opkit.testing._cluster_state import EVENT_KINDS
 from opkit.testing._convergence import History, Replayable, check, play, state, vary_random_values
 from opkit.testing._harness import Harness
 from opkit.testing._ignored_paths import describe_unused, report_unused
+from opkit.testing._intervals import time_for_intervals
 from opkit.testing._manifests import Manifests
 from opkit.testing._process import PERIODIC, RESYNCS, Process
 from opkit.testing._recorder import Recorder
 from opkit.testing._references import Reference
 from opkit.testing._sources import HandlerModules
 from opkit.testing._virtual_time import VirtualLoop
-
-_RUNS_TO_CONVERGE = 5
 
 
 class Checkable(Replayable, Protocol):
@@ -54,12 +53,6 @@ class Checkable(Replayable, Protocol):
     def _run_while(self, condition: Callable[[], bool], deadline: float) -> None: ...
 
     def _wait_until_idle(self, within: float, ignoring: frozenset[Trigger]) -> bool: ...
-
-
-def time_for_intervals(plan: Plan) -> float:
-    """Return the extra seconds that a check gives an operator to converge, because of `min_interval`."""
-    intervals = (one.min_interval or 0.0 for resource in plan.resources for one in resource.controllers)
-    return _RUNS_TO_CONVERGE * max(intervals, default=0.0)
 
 
 def check_idempotent(op: Checkable, ref: Reference) -> None:

@@ -12,9 +12,9 @@ from opkit._core.api import conditions
 from opkit._core.api.body import Raw
 from opkit._core.api.patches import merged
 from opkit.errors import ApiError
-from opkit.testing._checks import time_for_intervals
 from opkit.testing._cluster_state import ACTIVITY_KINDS, Key, State
 from opkit.testing._harness import Harness
+from opkit.testing._intervals import time_for_intervals
 from opkit.testing._references import Handle
 from opkit.testing._schema_check.results import Result, judge
 from opkit.testing._schema_check.schedule import Schedule, Tick, owners_of
