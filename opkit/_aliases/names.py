@@ -3,6 +3,10 @@
 from __future__ import annotations
 
 MODULES = {
+    # The fixtures of released tests import these three.
+    "opkit._cli.manifests.installation": "opkit._generate.deployment_options.installation",
+    "opkit._cli.manifests.opkit_source": "opkit._generate.image.opkit_source",
+    "opkit._cli.manifests.wheel": "opkit._generate.image.wheel",
     "opkit._workqueue.backend": "opkit._sharedqueue.backend",  # in pickled queue entries
     "opkit._workqueue.backlog": "opkit._sharedqueue.backend",  # likewise
     "opkit._workqueue.backends.memory": "opkit._sharedqueue.backends.memory",  # in the fixtures of released tests
@@ -20,7 +24,7 @@ MODULES = {
     "opkit.settings_group": "opkit._core.config.settings",
     "opkit.triggers": "opkit._core.reconcile.triggers",
 }
-EMPTY_PACKAGES = ("opkit._workqueue.backends", "opkit.flow", "opkit.flow.workqueue")
+EMPTY_PACKAGES = ("opkit._cli.manifests", "opkit._workqueue.backends", "opkit.flow", "opkit.flow.workqueue")
 
 _QUEUE_ERRORS = {"BacklogError": "QueueBackendError", "BacklogUnavailable": "QueueBackendUnavailable"}
 

@@ -10,14 +10,14 @@ from typing import Any
 import click
 
 from opkit._cli.failure import report_errors, with_relative_paths
+from opkit._cli.installation_options import crds_option, known_kinds
 from opkit._cli.loading import load_offline
-from opkit._cli.manifests import never_called
-from opkit._cli.manifests.crd_validation import checked_plan
-from opkit._cli.manifests.image import BuildContext
-from opkit._cli.manifests.options.command_line import crds_option, known_kinds
-from opkit._cli.manifests.options.project import project_value, with_project_defaults
 from opkit._cli.output import echo
+from opkit._cli.project_options import project_value, with_project_defaults
 from opkit._core.api import namespace_patterns
+from opkit._generate.checks import never_called
+from opkit._generate.crds.crd_validation import checked_plan
+from opkit._generate.image.image import BuildContext
 from opkit._registry.loader import LoadError
 from opkit._registry.loader.source_files import default_handlers_file
 from opkit._registry.plan.plan import Plan

@@ -54,7 +54,7 @@ class ClusterOptions:
         """Compare the CRDs of --apply with the operator's classes. Raises `RegistrationError`."""
         if self.apply and plan.classes:
             from opkit._apiserver.http.manifests import files_in
-            from opkit._cli.manifests.supplied_crds import check_supplied_crds
+            from opkit._generate.crds.supplied_crds import check_supplied_crds
 
             files = (file for path in self.apply for file in files_in(Path(path)))
             for warning in check_supplied_crds(plan, crds_in(files)):

@@ -23,11 +23,11 @@ import click
 from opkit._cli.connection_options import chosen_cluster, embedded_environment
 from opkit._cli.failure import report_errors
 from opkit._cli.kopf_variables import KopfVariables
-from opkit._cli.manifests.workload import UI_PORT
 from opkit._cli.output import echo
 from opkit._cli.reload.reloader import Reloader
 from opkit._cli.run import run
 from opkit._endpoints.server.address import LOOPBACK, Address, parse_address
+from opkit._generate.manifests.workload import UI_PORT
 
 
 def _bind_ui(requested: str | None) -> list[socket.socket]:

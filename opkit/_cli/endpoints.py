@@ -17,11 +17,11 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 import click
 
-from opkit._cli.deployment_options.table import REVIEWED, SELF_SIGNED
 from opkit._cli.failure import Failure
 from opkit._cli.reload.worker import current_dev_child
 from opkit._cli.supervisor.membership import current_worker
 from opkit._endpoints.server.address import Address, is_loopback, parse_address, parse_url
+from opkit._generate.deployment_options.table import REVIEWED, SELF_SIGNED
 from opkit._logging import get_logger
 
 if TYPE_CHECKING:

@@ -6,25 +6,25 @@ from pathlib import Path
 
 import click
 
-from opkit._cli.deployment_options.table import MONITORING, OPTIONS
+from opkit._cli.installation_options import installation_options, known_kinds, opkit_source_option
 from opkit._cli.loading import load_offline
-from opkit._cli.manifests.generation import Generation, WriteOptions
-from opkit._cli.manifests.image import BuildContext, Image
-from opkit._cli.manifests.image_notes import (
+from opkit._cli.output import write_lines
+from opkit._cli.project_options import is_from_project, with_project_defaults
+from opkit._cli.writing.chart import chart_directory, write_chart
+from opkit._cli.writing.generation import Generation, WriteOptions
+from opkit._cli.writing.image import for_image, make_image, review_image
+from opkit._cli.writing.kustomize import print_manifests, write_manifests
+from opkit._generate.deployment_options.installation import Installation
+from opkit._generate.deployment_options.table import MONITORING, OPTIONS
+from opkit._generate.image.image import BuildContext, Image
+from opkit._generate.image.image_notes import (
     kopf_pin_notes,
     missing_extra_notes,
     outside_dependency_notes,
 )
-from opkit._cli.manifests.installation import Installation
-from opkit._cli.manifests.manifests import Part
-from opkit._cli.manifests.opkit_source import OpkitSource
-from opkit._cli.manifests.options.command_line import installation_options, known_kinds, opkit_source_option
-from opkit._cli.manifests.options.project import is_from_project, with_project_defaults
-from opkit._cli.manifests.usage import Usage
-from opkit._cli.manifests.writing.chart import chart_directory, write_chart
-from opkit._cli.manifests.writing.image import for_image, make_image, review_image
-from opkit._cli.manifests.writing.kustomize import print_manifests, write_manifests
-from opkit._cli.output import write_lines
+from opkit._generate.image.opkit_source import OpkitSource
+from opkit._generate.manifests.manifests import Part
+from opkit._generate.rbac.usage import Usage
 from opkit._registry.plan.plan import Plan
 
 _FOLDER = "config"

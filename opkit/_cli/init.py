@@ -11,10 +11,10 @@ import click
 
 from opkit._cli.failure import Failure
 from opkit._cli.generate import generate
-from opkit._cli.manifests.opkit_source import OpkitSource
-from opkit._cli.manifests.options.command_line import opkit_source_option
-from opkit._cli.scaffold.files import project_files
-from opkit._cli.scaffold.names import ResourceNames
+from opkit._cli.installation_options import opkit_source_option
+from opkit._generate.image.opkit_source import OpkitSource
+from opkit._generate.scaffold.files import project_files
+from opkit._generate.scaffold.names import ResourceNames
 
 _NEXT = """\
 Next:

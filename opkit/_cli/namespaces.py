@@ -5,14 +5,7 @@ from __future__ import annotations
 import click
 
 from opkit._core.api import namespace_patterns
-
-
-def namespace_list(_context: click.Context, _option: click.Parameter, values: tuple[str, ...]) -> tuple[str, ...]:
-    """Return the namespaces and patterns of a repeatable option, splitting each value at commas."""
-    try:
-        return namespace_patterns.split(values)
-    except ValueError as error:
-        raise click.BadParameter(str(error)) from None
+from opkit._generate.deployment_options.table import namespace_list
 
 
 def namespace_names(context: click.Context, option: click.Parameter, values: tuple[str, ...]) -> tuple[str, ...]:

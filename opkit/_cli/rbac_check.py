@@ -11,15 +11,15 @@ from pathlib import Path
 import click
 
 from opkit._cli.connection_options import chosen_cluster
+from opkit._cli.installation_options import RBAC_OPTIONS, installation_options, known_kinds
 from opkit._cli.loading import load_online
-from opkit._cli.manifests.image import BuildContext
-from opkit._cli.manifests.installation import Installation
-from opkit._cli.manifests.options.command_line import RBAC_OPTIONS, installation_options, known_kinds
-from opkit._cli.manifests.options.project import with_project_defaults
-from opkit._cli.manifests.rules import RoleScope, Rule, plural_warnings, rules_for, scope_warnings
 from opkit._cli.output import echo
+from opkit._cli.project_options import with_project_defaults
 from opkit._client.access_review import is_allowed
 from opkit._client.remote import RemoteCluster
+from opkit._generate.deployment_options.installation import Installation
+from opkit._generate.image.image import BuildContext
+from opkit._generate.rbac.rules import RoleScope, Rule, plural_warnings, rules_for, scope_warnings
 from opkit._registry.plan.plan import Plan
 
 # The maximum number of concurrent access reviews.

@@ -17,8 +17,6 @@ import click
 
 from opkit._cli.cluster_options import ClusterOptions, cluster_options
 from opkit._cli.connection_options import chosen_cluster
-from opkit._cli.deployment_options.record import flags
-from opkit._cli.deployment_options.table import ALL_NAMESPACES, LEADER_ELECTION, OPTIONS, WATCH_NAMESPACE
 from opkit._cli.election_options import election_options, kopf_options
 from opkit._cli.endpoints import EndpointOptions, OperatorRoutes, endpoint_options, open_listeners
 from opkit._cli.failure import report_errors
@@ -31,6 +29,8 @@ from opkit._cli.supervisor.membership import current_worker
 from opkit._cli.webhook_options import WebhookOptions, check_webhooks, webhook_options
 from opkit._core.config.settings import LeaderElectionMode, ReconcileStrategy, Settings
 from opkit._endpoints.status.local_socket import serving_status
+from opkit._generate.deployment_options.record import flags
+from opkit._generate.deployment_options.table import ALL_NAMESPACES, LEADER_ELECTION, OPTIONS, WATCH_NAMESPACE
 from opkit._leaderelection.pod_identity import PodIdentity
 from opkit._logging import get_logger
 from opkit._registry.loader import load

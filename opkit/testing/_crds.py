@@ -8,13 +8,13 @@ from pathlib import Path
 from opkit._apiserver.http.manifests import ManifestError
 from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.store import ClusterStore
-from opkit._cli.manifests.supplied_crds import check_supplied_crds
 from opkit._core.api.body import Raw, clone
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._crd.placeholders import permissive_version
 from opkit._files.crd_files import distinct_crds, find_crds, is_v1, read_named_crds
 from opkit._files.generated_crds import is_generated
 from opkit._files.reader import FileError
+from opkit._generate.crds.supplied_crds import check_supplied_crds
 from opkit._logging import get_logger
 from opkit._registry.plan.crd_ownership import rejection_hint
 from opkit._registry.plan.plan import Plan

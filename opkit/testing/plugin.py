@@ -151,7 +151,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 def _check_file(file: Path) -> None:
     """Stop `--opkit-rbac` from overwriting an unrelated file, such as a test path taken as the option's value."""
-    from opkit._cli.manifests.usage import is_recorded
+    from opkit._generate.rbac.usage import is_recorded
 
     if not file.parent.is_dir():
         raise pytest.UsageError(f"--opkit-rbac: there is no folder {file.parent}")
@@ -166,7 +166,7 @@ def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
     file = session.config.getoption("--opkit-rbac")
     if not file:
         return
-    from opkit._cli.manifests.usage import as_file
+    from opkit._generate.rbac.usage import as_file
     from opkit.testing._usage import REQUESTS
 
     # pytest-xdist workers pass their requests to the main process, which finishes last and writes the file.

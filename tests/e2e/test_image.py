@@ -12,7 +12,7 @@ import zipfile
 
 import pytest
 
-from opkit._cli.manifests.wheel import build_wheel, wheel_name
+from opkit._generate.image.wheel import build_wheel, wheel_name
 from tests.e2e.requirements import missing
 from tests.support import ROOT
 from tests.support.dockerfile import build

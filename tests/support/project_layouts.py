@@ -5,7 +5,7 @@ import os
 import subprocess
 import sys
 
-from opkit._cli.manifests.wheel import build_wheel, wheel_name
+from opkit._generate.image.wheel import build_wheel, wheel_name
 
 OLD = "8.2.3"
 WHEEL = f"_vendor/{wheel_name()}"

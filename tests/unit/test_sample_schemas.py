@@ -6,8 +6,8 @@ import pytest
 import yaml
 
 import opkit
-from opkit._cli.scaffold.files import project_files
-from opkit._cli.scaffold.names import ResourceNames
+from opkit._generate.scaffold.files import project_files
+from opkit._generate.scaffold.names import ResourceNames
 from opkit.testing import FakeEventInjector
 from tests.support import ROOT
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from opkit._cli.manifests.installation import Installation
-from opkit._cli.manifests.rules import rbac_call
+from opkit._generate.deployment_options.installation import Installation
+from opkit._generate.rbac.rules import rbac_call
 from opkit._registry.plan.resource_names import rbac_name
 from opkit.errors import ApiError
 from opkit.testing._rbac.roles import GeneratedRoles

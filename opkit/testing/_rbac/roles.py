@@ -7,13 +7,13 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from opkit._apiserver.store import ClusterStore
-from opkit._cli.manifests.installation import Installation
-from opkit._cli.manifests.kinds import Kinds, RbacKind, kind_of
-from opkit._cli.manifests.observed import granted_rules
-from opkit._cli.manifests.options.command_line import project_installation
-from opkit._cli.manifests.rules import RoleScope, Rule
-from opkit._cli.manifests.usage import UnusableUsage, Usage
+from opkit._cli.installation_options import project_installation
 from opkit._core.api import namespace_patterns
+from opkit._generate.deployment_options.installation import Installation
+from opkit._generate.kinds import Kinds, RbacKind, kind_of
+from opkit._generate.rbac.observed import granted_rules
+from opkit._generate.rbac.rules import RoleScope, Rule
+from opkit._generate.rbac.usage import UnusableUsage, Usage
 from opkit._registry.plan.plan import Plan
 from opkit._runtime.handlers.run import current_run
 from opkit.testing._crds import crds_of

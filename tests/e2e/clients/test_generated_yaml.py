@@ -6,7 +6,7 @@ import subprocess
 from hypothesis import Phase, given, settings
 from hypothesis import strategies as st
 
-from opkit._cli.manifests.serialization import as_yaml
+from opkit._generate.manifests.serialization import as_yaml
 from tests.unit.cli.manifests.test_serialization import TEXTS, config_map
 
 

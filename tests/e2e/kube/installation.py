@@ -10,7 +10,7 @@ import click.testing
 import yaml
 
 from opkit._cli import main
-from opkit._cli.manifests.workload import HEALTH_PORT, METRICS_PORT, UI_PORT
+from opkit._generate.manifests.workload import HEALTH_PORT, METRICS_PORT, UI_PORT
 from opkit.testing._ports import free_port
 from tests.support import ROOT
 

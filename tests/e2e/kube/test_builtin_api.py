@@ -8,7 +8,7 @@ import click.testing
 import pytest
 
 from opkit._cli import main
-from opkit._cli.manifests import builtin_api
+from opkit._generate import builtin_api
 from opkit.testing._ports import free_port
 from tests.support.client import Api, eventually
 

@@ -9,8 +9,8 @@ import pytest
 import yaml
 
 from opkit._cli import main
-from opkit._cli.manifests.kinds import Kinds
-from opkit._cli.manifests.usage import as_file
+from opkit._generate.kinds import Kinds
+from opkit._generate.rbac.usage import as_file
 from opkit.testing._kube import KubeServer
 from tests.support.client import eventually
 

@@ -10,7 +10,7 @@ import pytest
 import yaml
 
 from opkit._cli import main
-from opkit._cli.manifests.workload import WEBHOOK_PORT
+from opkit._generate.manifests.workload import WEBHOOK_PORT
 from opkit.testing._crds import permissive_crd
 from opkit.testing._kube import KubeServer
 from opkit.testing._ports import free_port

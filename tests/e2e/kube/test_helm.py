@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 
-from opkit._cli.manifests.workload import WEBHOOK_PORT
+from opkit._generate.manifests.workload import WEBHOOK_PORT
 from opkit.testing._kube import KubeServer
 from opkit.testing._ports import free_port
 from tests.e2e import requirements

@@ -9,7 +9,7 @@ import subprocess
 import pytest
 import yaml
 
-from opkit._cli.manifests.helm import merging
+from opkit._generate.helm import merging
 from tests.e2e import requirements
 from tests.support.sizes import cases
 

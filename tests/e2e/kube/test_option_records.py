@@ -11,8 +11,8 @@ from tests.e2e import requirements
 
 PROGRAM = """
 from opkit._cli import main
-from opkit._cli.deployment_options.record import BOOLEAN, COUNT, HelmValue, Option
-from opkit._cli.deployment_options.table import OPTIONS
+from opkit._generate.deployment_options.record import BOOLEAN, COUNT, HelmValue, Option
+from opkit._generate.deployment_options.table import OPTIONS
 
 OPTIONS += [
     Option("chunk-size", int, "The size of a page.", setting="watch.chunk_size", is_argument=True,

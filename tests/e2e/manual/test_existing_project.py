@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from opkit._cli.manifests.wheel import build_wheel, wheel_name
+from opkit._generate.image.wheel import build_wheel, wheel_name
 from opkit.testing._kube import KubeServer
 from tests.e2e.requirements import missing
 from tests.e2e.shared_queue.postgres_server import postgres_server

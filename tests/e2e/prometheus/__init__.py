@@ -11,14 +11,14 @@ from pathlib import Path
 
 import yaml
 
-import opkit._cli.manifests
+import opkit._generate.manifests
 from opkit.testing._ports import free_port
 from tests.e2e.requirements import unpacked
 from tests.support import ROOT
 from tests.support.client import eventually
 
 DOCS = ROOT / "docs"
-ALERTS = Path(opkit._cli.manifests.__file__).with_name("alerts.yaml")
+ALERTS = Path(opkit._generate.manifests.__file__).with_name("alerts.yaml")
 JOSDK = DOCS / "dashboards/josdk-rules.yaml"
 
 

@@ -3,8 +3,8 @@
 import pytest
 import yaml
 
-from opkit._cli.manifests.installation import Installation
-from opkit._cli.manifests.monitoring import alerts
+from opkit._generate.deployment_options.installation import Installation
+from opkit._generate.manifests.monitoring import alerts
 from tests.e2e.prometheus import ALERTS, check_rules, promtool
 
 TARGET = 'namespace="shop", job="operator", instance="10.0.0.1:8080", pod="operator-1"'

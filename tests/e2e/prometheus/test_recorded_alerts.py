@@ -15,11 +15,11 @@ import yaml
 from prometheus_client.parser import text_string_to_metric_families
 
 import opkit
-from opkit._cli.manifests.installation import Installation
-from opkit._cli.manifests.monitoring import alerts
 from opkit._core.config.settings import Role
 from opkit._endpoints.metrics.collector import metrics_of
 from opkit._endpoints.metrics.samples import read
+from opkit._generate.deployment_options.installation import Installation
+from opkit._generate.manifests.monitoring import alerts
 from opkit.testing import ReplicaGroup
 from tests.e2e.prometheus import check_rules
 from tests.e2e.shared_queue.redis_server import redis_server

@@ -2,7 +2,7 @@
 
 import pytest
 
-from opkit._cli.manifests.breaking import breaking_changes
+from opkit._generate.crds.breaking import breaking_changes
 from tests.support.client import GROUP, JSON_PATCH, eventually, unique
 from tests.support.sizes import exhaustive, seeds
 

@@ -9,7 +9,7 @@ import re
 from pydantic import create_model
 
 import opkit
-from opkit._cli.manifests.breaking import breaking_changes
+from opkit._generate.crds.breaking import breaking_changes
 from opkit._registry.plan.crds import compile_definitions, declared_classes
 from opkit._registry.plan.problems import Problems
 from tests.support.client import GROUP, JSON_PATCH, eventually, unique

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from opkit._cli.manifests.wheel import build_wheel, wheel_name
+from opkit._generate.image.wheel import build_wheel, wheel_name
 from tests.integration.cli.test_dev import Developing
 from tests.support.sizes import exhaustive
 

@@ -58,7 +58,9 @@ OPTIONAL_MODULES = {
     "opkit._sharedqueue.shared_queue",
     "opkit._sharedqueue.backend",
     "opkit._sharedqueue.queue_client",
-    "opkit._cli.manifests",
+    "opkit._generate.image",
+    "opkit._generate.manifests",
+    "opkit._generate.rbac",
     "opkit._endpoints.health",
     "opkit._leaderelection.election_loop",
     "opkit._leaderelection.elector",
@@ -68,7 +70,7 @@ OPTIONAL_MODULES = {
     "opkit._endpoints.metrics",
     "opkit._endpoints.dashboard",
     "opkit._cli.supervisor.worker",
-    "opkit._cli.scaffold",
+    "opkit._generate.scaffold",
     "opkit._crd.columns",
     "opkit._crd.builder",
     "opkit._crd.models",
@@ -125,7 +127,7 @@ def loaded_by_run(handlers):
 def test_check_imports_no_runtime_or_client(handlers):
     result = subprocess.run(command("check", "handlers.py"), cwd=handlers, check=True, capture_output=True, text=True)
     unwanted = LIBRARIES | OPTIONAL_MODULES | {"aiohttp", "asyncio", "kopf", "opkit._runtime", "yaml"}
-    unwanted -= {"opkit._apiserver", "opkit._cli.manifests"}  # they know which resources exist
+    unwanted -= {"opkit._apiserver", "opkit._generate.image", "opkit._generate.rbac"}  # for the kinds and the project
     assert sorted(loaded(result.stderr) & unwanted) == []
 
 

@@ -9,7 +9,7 @@ import click.testing
 import pytest
 
 from opkit._cli import logs, main
-from opkit._cli.manifests import opkit_source
+from opkit._generate.image import opkit_source
 from opkit._registry import loader
 
 

@@ -8,7 +8,7 @@ import pytest
 import yaml
 
 import opkit
-from opkit._cli.manifests.manifests import MARK
+from opkit._generate.manifests.manifests import MARK
 from opkit.testing._crds import permissive_crd
 from tests.support.defaults import old_defaults
 

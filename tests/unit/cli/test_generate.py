@@ -6,8 +6,8 @@ import zipfile
 import pytest
 import yaml
 
-from opkit._cli.manifests.manifests import MARK
-from opkit._cli.manifests.wheel import wheel_name
+from opkit._generate.image.wheel import wheel_name
+from opkit._generate.manifests.manifests import MARK
 
 HANDLERS = """
 import opkit

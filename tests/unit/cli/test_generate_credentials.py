@@ -8,7 +8,7 @@ import re
 import pytest
 import yaml
 
-from opkit._cli.manifests.ignore_rules import IgnoreRules
+from opkit._generate.image.ignore_rules import IgnoreRules
 from tests.unit.cli.test_generate import HANDLERS
 
 

@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from opkit._cli.manifests.wheel import wheel_name
+from opkit._generate.image.wheel import wheel_name
 from tests.unit.cli.test_generate import HANDLERS
 
 WHEEL = f"_vendor/{wheel_name()}"

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from opkit._cli.manifests.manifests import MARK
-from opkit._cli.manifests.serialization import as_yaml
+from opkit._generate.manifests.manifests import MARK
+from opkit._generate.manifests.serialization import as_yaml
 from tests.unit.cli.test_generate import TYPED
 
 pytest.importorskip("kubernetes", minversion="37")

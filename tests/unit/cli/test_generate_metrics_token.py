@@ -5,7 +5,7 @@ import zipfile
 import pytest
 import yaml
 
-from opkit._cli.manifests.wheel import build_wheel
+from opkit._generate.image.wheel import build_wheel
 
 REVIEWED = "--metrics-token=kubernetes"
 

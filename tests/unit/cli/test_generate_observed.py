@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from opkit._cli.manifests.usage import as_file
+from opkit._generate.rbac.usage import as_file
 
 PLUGIN = "OwnerReferencesPermissionEnforcement"
 HANDLERS = """

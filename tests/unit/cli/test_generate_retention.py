@@ -6,7 +6,7 @@ import subprocess
 import pytest
 import yaml
 
-from opkit._cli.manifests.manifests import MARK
+from opkit._generate.manifests.manifests import MARK
 from tests.unit.cli.test_generate import HANDLERS, TYPED
 
 CRD = "crds/shops.example.com.yaml"

@@ -6,8 +6,8 @@ import random
 import pytest
 import yaml
 
-from opkit._cli.manifests import crd_sizes
 from opkit._crd import sizes
+from opkit._generate.crds import crd_sizes
 from tests.unit.cli.test_generate import TYPED
 
 SERVER_SIDE = "kubectl apply --server-side --force-conflicts --field-manager=opkit-generate"

@@ -6,7 +6,7 @@ import shlex
 import pytest
 import yaml
 
-from opkit._cli.manifests.usage import as_file
+from opkit._generate.rbac.usage import as_file
 
 RECONCILE = '@opkit.reconcile("example.com", "v1", "webapps")\ndef web(body): ...\n'
 

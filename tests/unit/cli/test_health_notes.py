@@ -8,7 +8,7 @@ import yaml
 from opkit._core.api.patches import merged
 from tests.support import ROOT
 
-CRD = ROOT / "opkit/_cli/scaffold/plain/config/crds/shops.example.com.yaml"
+CRD = ROOT / "opkit/_generate/scaffold/plain/config/crds/shops.example.com.yaml"
 PRESERVE = "x-kubernetes-preserve-unknown-fields"
 HANDLERS = """
 import opkit

@@ -4,7 +4,7 @@ import zipfile
 
 import pytest
 
-from opkit._cli.manifests.wheel import wheel_name
+from opkit._generate.image.wheel import wheel_name
 from tests.unit.cli.test_generate import HANDLERS, TYPED, files
 
 CRD = "config/crds/shops.example.com.yaml"

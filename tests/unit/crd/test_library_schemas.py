@@ -10,7 +10,7 @@ from pydantic import BaseModel, Field, create_model
 
 import opkit
 from opkit._apiserver.schemas.schema import Schema
-from opkit._cli.manifests.crd_validation import checked_plan
+from opkit._generate.crds.crd_validation import checked_plan
 
 pytest.importorskip("kubernetes", minversion="37")
 

@@ -5,7 +5,7 @@ import re
 import pytest
 
 import opkit
-from opkit._cli.manifests.usage import as_file
+from opkit._generate.rbac.usage import as_file
 from opkit.testing import MissingPermission
 from opkit.testing._usage import REQUESTS
 

@@ -3,7 +3,7 @@
 import pytest
 
 import opkit
-from opkit._cli.manifests.installation import Installation
+from opkit._generate.deployment_options.installation import Installation
 
 
 @pytest.fixture

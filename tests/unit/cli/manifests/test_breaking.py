@@ -2,7 +2,7 @@
 
 import pytest
 
-from opkit._cli.manifests.breaking import breaking_changes
+from opkit._generate.crds.breaking import breaking_changes
 
 INVALID = "so stored objects may become invalid"
 DROPPED = "so its stored values are dropped"

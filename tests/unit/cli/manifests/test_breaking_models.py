@@ -8,8 +8,8 @@ import pytest
 from pydantic import UUID4, ConfigDict, Field, SecretStr, create_model
 
 from opkit import schema
-from opkit._cli.manifests.breaking import breaking_changes
 from opkit._crd.structural import schema_of
+from opkit._generate.crds.breaking import breaking_changes
 
 from .test_breaking import DROPPED, INVALID, UNKNOWN_DROPPED, definition, version
 

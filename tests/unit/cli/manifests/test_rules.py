@@ -3,10 +3,10 @@
 import pytest
 
 import opkit
-from opkit._cli.deployment_options.table import LEASE_NAMESPACE
-from opkit._cli.manifests.rules import missing_rule_messages, rules_for
-from opkit._cli.manifests.usage import Usage
 from opkit._core.config.settings import LeaderElectionMode
+from opkit._generate.deployment_options.table import LEASE_NAMESPACE
+from opkit._generate.rbac.rules import missing_rule_messages, rules_for
+from opkit._generate.rbac.usage import Usage
 
 WEBAPPS = ("example.com", "v1", "webapps")
 FOLLOW = "get list watch"

@@ -6,7 +6,7 @@ import yaml
 from hypothesis import given
 from hypothesis import strategies as st
 
-from opkit._cli.manifests.serialization import as_json, as_yaml
+from opkit._generate.manifests.serialization import as_json, as_yaml
 
 # Strings that YAML 1.1 or Go's parser reads as a number, boolean, date or null.
 WORDS = [

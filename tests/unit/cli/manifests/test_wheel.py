@@ -7,7 +7,7 @@ import importlib.metadata
 import io
 import zipfile
 
-from opkit._cli.manifests.wheel import build_wheel
+from opkit._generate.image.wheel import build_wheel
 
 
 def unpacked():
@@ -21,9 +21,11 @@ def info(files, name):
 
 def test_wheel_has_the_package_data_and_a_correct_record():
     files = unpacked()
-    assert {"opkit/py.typed", "opkit/_cli/scaffold/common/.gitignore", "opkit/_endpoints/dashboard/page.html"} <= set(
-        files
-    )
+    assert {
+        "opkit/py.typed",
+        "opkit/_generate/scaffold/common/.gitignore",
+        "opkit/_endpoints/dashboard/page.html",
+    } <= set(files)
     assert not [name for name in files if "__pycache__" in name]
     assert "opkit = opkit._cli:main" in info(files, "entry_points.txt")
     record = list(csv.reader(info(files, "RECORD").splitlines()))

@@ -6,19 +6,19 @@ from pathlib import Path
 
 import pytest
 
-import opkit._cli.scaffold
-from opkit._cli.scaffold.files import project_files
-from opkit._cli.scaffold.names import ResourceNames
+import opkit._generate.scaffold
+from opkit._generate.scaffold.files import project_files
+from opkit._generate.scaffold.names import ResourceNames
 from tests.support import ROOT
 
-FOLDER = Path(opkit._cli.scaffold.__file__).parent
+FOLDER = Path(opkit._generate.scaffold.__file__).parent
 
 
 def test_all_template_files_are_listed_as_package_data():
     """Only Python modules are installed automatically."""
     config = configparser.ConfigParser()
     config.read(ROOT / "setup.cfg")
-    patterns = config["options.package_data"]["opkit._cli.scaffold"].split(", ")
+    patterns = config["options.package_data"]["opkit._generate.scaffold"].split(", ")
     there = {path for pattern in patterns for path in FOLDER.glob(pattern) if path.is_file()}
     wanted = {path for path in FOLDER.rglob("*") if path.is_file() and "__pycache__" not in path.parts}
     assert wanted - there == set(FOLDER.glob("*.py"))

@@ -2,7 +2,7 @@
 
 import pytest
 
-from opkit._cli.scaffold.names import ResourceNames
+from opkit._generate.scaffold.names import ResourceNames
 
 
 @pytest.mark.parametrize(

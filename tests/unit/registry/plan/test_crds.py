@@ -8,7 +8,7 @@ import typing_extensions
 from pydantic import BaseModel, Field, create_model
 
 import opkit
-from opkit._cli.manifests.crd_validation import checked_plan
+from opkit._generate.crds.crd_validation import checked_plan
 from opkit._registry.plan import crds
 from opkit.errors import RegistrationError
 

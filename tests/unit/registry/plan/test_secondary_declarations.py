@@ -3,9 +3,9 @@
 import pytest
 
 import opkit
-from opkit._cli.manifests.installation import Installation
-from opkit._cli.manifests.rules import rules_for
-from opkit._cli.manifests.usage import Usage
+from opkit._generate.deployment_options.installation import Installation
+from opkit._generate.rbac.rules import rules_for
+from opkit._generate.rbac.usage import Usage
 
 APPS = ("example.com", "v1", "apps")
 

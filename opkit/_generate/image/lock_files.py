@@ -1,0 +1,135 @@
+"""List the packages of a uv.lock or poetry.lock, to find out what an image build needs. uv and Poetry install them."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import importlib.metadata
+import re
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from opkit._generate.image.requirements import POETRY_LOCK, UV_LOCK, name_in, read_toml
+from opkit._generate.image.wheel import DISTRIBUTION
+
+if TYPE_CHECKING:
+    from packaging.requirements import Requirement
+
+_LINUX_WHEEL = re.compile(r"-([\w.]+)-(\w+)-(?:any|[\w.]*manylinux[\w.]*)\.whl$")
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class LockedPackage:
+    """Describe one package of a lock file."""
+
+    name: str
+    version: str
+    kind: str
+    """The tool's name for the kind of source, such as `git` or `directory`."""
+    location: str
+    """The source's path or URL. Poetry has none for PyPI."""
+    is_main: bool
+    """Whether the project needs it without any extra or development group."""
+    wheel_tags: frozenset[tuple[str, str]]
+    """The Python and ABI tags of its wheels for Linux."""
+
+    @property
+    def is_local(self) -> bool:
+        """Return whether the package comes from a path."""
+        return self.kind != "git" and bool(self.location) and "://" not in self.location
+
+
+def locked_packages(file: Path) -> list[LockedPackage]:
+    """Return the packages of a dependency file, or none if it is not a valid lock file."""
+    with contextlib.suppress(TypeError, KeyError, AttributeError):  # the build reports an invalid file
+        if file.name == UV_LOCK:
+            return list(_from_uv(read_toml(file)["package"]))
+        if file.name == POETRY_LOCK:
+            return list(_from_poetry(read_toml(file)["package"]))
+    return []
+
+
+def opkit_requirements(extras: Collection[str]) -> Iterator[tuple[Requirement, list[str]]]:
+    """Yield what opkit requires with these extras, each with the extras that ask for it."""
+    # Imported lazily, because `opkit check` does not need it.
+    from packaging.requirements import Requirement
+
+    for needed in map(Requirement, importlib.metadata.requires(DISTRIBUTION) or ()):
+        asking = [extra for extra in extras if needed.marker and needed.marker.evaluate({"extra": extra})]
+        if asking or not needed.marker:
+            yield needed, asking
+
+
+def conflicts(packages: Sequence[LockedPackage], extras: Collection[str]) -> dict[str, Requirement]:
+    """Return opkit's requirement for each main package of which it accepts no locked version."""
+    found = {}
+    for needed, _ in opkit_requirements(extras):
+        name = name_in(needed.name)
+        versions = [package.version for package in packages if package.name == name and package.is_main]
+        if versions and all(versions) and not any(needed.specifier.filter(versions)):
+            found[name] = needed
+    return found
+
+
+def without_wheel(packages: Iterable[LockedPackage], python: str) -> list[str]:
+    """Return the names of the main packages that have wheels, but none for a Python such as 3.13."""
+    # Imported lazily, because `opkit check` does not need it.
+    from packaging.tags import compatible_tags, cpython_tags
+
+    version = (3, int(python.split(".")[1]))
+    tags = (*cpython_tags(version, [f"cp3{version[1]}"], ["any"]), *compatible_tags(version, platforms=["any"]))
+    accepted = {(tag.interpreter, tag.abi) for tag in tags}
+    built = [package for package in packages if package.is_main and package.wheel_tags]
+    # A package may be locked in several versions, each for other Pythons.
+    available = {package.name for package in built if package.wheel_tags & accepted}
+    return sorted({package.name for package in built} - available)
+
+
+def _wheel_tags(files: Iterable[dict[str, Any]]) -> frozenset[tuple[str, str]]:
+    matches = (_LINUX_WHEEL.search(file.get("file") or file.get("url", "")) for file in files)
+    return frozenset((python, match[2]) for match in matches if match for python in match[1].split("."))
+
+
+def _from_poetry(packages: list[dict[str, Any]]) -> Iterator[LockedPackage]:
+    for package in packages:
+        source = package.get("source", {})
+        groups = package.get("groups", [package.get("category", "main")])  # older formats have no groups
+        is_main = "main" in groups and not package.get("optional")
+        yield LockedPackage(
+            name=package["name"],
+            version=package["version"],
+            kind=source.get("type", ""),
+            location=source.get("url", ""),
+            is_main=is_main,
+            wheel_tags=_wheel_tags(package.get("files", ())),
+        )
+
+
+def _from_uv(packages: list[dict[str, Any]]) -> Iterator[LockedPackage]:
+    main = _main_names(packages)
+    for package in packages:
+        for kind, location in package["source"].items():
+            yield LockedPackage(
+                name=package["name"],
+                version=package.get("version", ""),
+                kind=kind,
+                location=str(location),
+                is_main=package["name"] in main,
+                wheel_tags=_wheel_tags(package.get("wheels", ())),
+            )
+
+
+def _main_names(packages: list[dict[str, Any]]) -> set[str]:
+    """Return the names in a uv.lock that its root project depends on, or all if it has no root."""
+    roots = [package for package in packages if "." in package["source"].values()]
+    pending = [(package["name"], "") for package in roots or packages]
+    seen = set(pending)
+    while pending:
+        name, extra = pending.pop()
+        for package in (package for package in packages if package["name"] == name):
+            edges = package.get("optional-dependencies", {}).get(extra) if extra else package.get("dependencies")
+            found = {(edge["name"], wanted) for edge in edges or () for wanted in ("", *edge.get("extra", ()))}
+            pending += found - seen
+            seen |= found
+    return {name for name, _ in seen}

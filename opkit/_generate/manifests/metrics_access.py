@@ -1,0 +1,72 @@
+"""Generate the role and the credentials with which Prometheus reads metrics that need a token."""
+
+from __future__ import annotations
+
+import contextlib
+import zipfile
+from collections.abc import Iterator
+from pathlib import Path
+
+from opkit._core.api.body import Raw
+from opkit._generate.deployment_options.installation import Installation
+from opkit._generate.image.opkit_source import VENDOR
+from opkit._generate.image.requirements import dependency_file, read_optional
+from opkit._generate.manifests.roles import RBAC_API, binding
+
+
+def reader_role(installation: Installation) -> Raw:
+    """Return the ClusterRole that allows reading the metrics. A Role can't grant a non-resource URL."""
+    metadata = {**installation.metadata(None), "name": f"{installation.role_name}:metrics-reader"}
+    rule = {"nonResourceURLs": ["/metrics"], "verbs": ["get"]}
+    return {"apiVersion": RBAC_API, "kind": "ClusterRole", "metadata": metadata, "rules": [rule]}
+
+
+def reader_account(installation: Installation) -> Iterator[Raw]:
+    """
+    Yield a ServiceAccount with only the reader role, its binding, and the Secret into which Kubernetes puts its token.
+
+    Prometheus's own token has more permissions, and needs `bearerTokenFile`, which is deprecated and often forbidden.
+    """
+    name = installation.metrics_token_secret
+    metadata = {**installation.metadata(installation.namespace), "name": name}
+    yield {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": metadata}
+    yield binding(reader_role(installation), name, installation.namespace)
+    yield {
+        "apiVersion": "v1",
+        "kind": "Secret",
+        "metadata": {**metadata, "annotations": {"kubernetes.io/service-account.name": name}},
+        "type": "kubernetes.io/service-account-token",
+    }
+
+
+def notes(installation: Installation, project: Path) -> Iterator[str]:
+    """Yield a line for each thing that `--metrics-token` needs from the user, or leaves unprotected."""
+    if not installation.metrics_token:
+        return
+    if installation.metrics_tls is None:
+        yield "Prometheus can't verify the metrics' self-signed certificate; to use your own, add --metrics-tls"
+    if installation.metrics_token_file:
+        yield (
+            f"the pods start once you have created the Secret {installation.metrics_token_secret} with the key "
+            "`token`; with Helm, that name starts with the Deployment's"
+        )
+    elif installation.listed_namespaces:
+        yield "--metrics-token kubernetes needs ClusterRoles; if you can't create them, use --metrics-token FILE"
+    if installation.has_legacy_image or not all(map(_has_option, _installed_wheels(project))):
+        yield (
+            "an image with the project's previous opkit would not start with --metrics-token; upgrade it, as "
+            "`opkit generate dockerfile --force` does, and rebuild the image before you deploy"
+        )
+
+
+def _installed_wheels(project: Path) -> list[Path]:
+    """Return the vendored wheels of opkit that the Dockerfile or the dependency file names."""
+    text = "".join(read_optional(file) for file in (project / "Dockerfile", dependency_file(project)) if file)
+    return [wheel for wheel in (project / VENDOR).glob("opkit_k8s-*.whl") if wheel.name in text]
+
+
+def _has_option(wheel: Path) -> bool:
+    # A wheel that is built between releases has the version of the last one.
+    with contextlib.suppress(OSError, KeyError, zipfile.BadZipFile), zipfile.ZipFile(wheel) as archive:
+        return b"--metrics-token" in archive.read("opkit/_cli/endpoints.py")
+    return False
