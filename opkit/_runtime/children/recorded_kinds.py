@@ -122,7 +122,7 @@ class KindRecord:
     async def _has_no_child(self, watch: DynamicWatch) -> bool:
         owner, reader = self._owner, watch.reader
         if watch.unserved is not None and not watch.is_uncertain:
-            return watch.unserved.status != 404 or not await self._has_crd(watch.kind)
+            return watch.unserved.status != 404 or not await self._may_have_crd(watch.kind)
         if reader is None:
             return False
         if kind_of(reader.resource) != watch.kind and kind_of(reader.resource) in self._listed:
@@ -138,13 +138,17 @@ class KindRecord:
             self._dynamic.waits.problem(identity(owner), Need(watch, None))  # to try again once it is listed
             return False
 
-    async def _has_crd(self, kind: ResourceSelector) -> bool:
-        """Return whether a kind that discovery omits has a CRD, as it can on an API server that is starting."""
+    async def _may_have_crd(self, kind: ResourceSelector) -> bool:
+        """Return whether a kind that discovery omits may have a CRD, as it can on an API server that is starting."""
+        if "." not in (kind.group or ""):  # as in the group of every CRD
+            return False
         try:
             with optional_request():
                 await self._executor.writer.cancellable(lambda: self._executor.server.get(CRDS, str(kind)))
-        except (NotFound, Forbidden):  # no Role allows reading a CRD
-            return False
+        except NotFound as error:
+            return not error.is_about_an_object
+        except Forbidden:  # no Role allows reading a CRD
+            return True
         return True
 
     async def _change(self, added: Collection[ResourceSelector], removed: Collection[ResourceSelector] = ()) -> bool:

@@ -300,6 +300,21 @@ def test_a_crd_and_its_object_are_installed_in_one_run(registry, event_injector)
     assert record(op) is None
 
 
+@pytest.mark.parametrize("status", [403, 404])
+def test_an_unserved_kind_stays_recorded_until_its_crd_is_known_to_be_gone(registry, event_injector, status):
+    op = event_injector(installer(registry))
+    definition = op.add(crd("Widget"))
+    installed(op, WIDGET)
+    op.fail("get", "customresourcedefinitions").once(status=status)
+    op.delete(definition)
+    set_objects(op, CONFIG)
+    op.advance(60)
+    assert (record(op), last_error(op)) == ("configmaps widgets.parts.example.com", "")
+    set_objects(op, CONFIG, SECRET)
+    op.settle()
+    assert record(op) == "configmaps secrets"
+
+
 def test_a_child_is_repaired_and_pruned_after_its_version_is_removed(registry, event_injector):
     op = event_injector(installer(registry))
     definition = op.add(crd("Widget"))
