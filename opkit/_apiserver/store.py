@@ -19,7 +19,7 @@ from opkit._apiserver.admission import metadata
 from opkit._apiserver.controllers.establishment import CrdController
 from opkit._apiserver.controllers.garbage_collector import GarbageCollector
 from opkit._apiserver.kinds import crds
-from opkit._apiserver.kinds.builtin_kinds import builtin_kinds
+from opkit._apiserver.kinds.builtin_kinds import builtin_kinds, plain_storage_kinds
 from opkit._apiserver.kinds.catalog import Catalog
 from opkit._apiserver.kinds.kind import METADATA_FIELDS, Endpoint, Kind
 from opkit._apiserver.pod_logs import PodLogs
@@ -80,7 +80,7 @@ class ClusterStore:
         self._storage = Storage(history_limit, buffer_limit)
         self.webhooks = Webhooks()
         """The registered webhooks: see `opkit._apiserver.webhooks`."""
-        self._catalog = Catalog(self._storage, builtin_kinds(), self.webhooks.converter)
+        self._catalog = Catalog(self._storage, (*builtin_kinds(), *plain_storage_kinds()), self.webhooks.converter)
         self._context = WriteContext(self._storage, self._catalog, Stamps(clock, rng), self.webhooks)
         self.admission = self._context.admission
         self._observers: list[Callable[[], None]] = []

@@ -9,14 +9,16 @@ from __future__ import annotations
 from typing import NamedTuple
 
 # Each group is followed by its resources: plural, kind, versions, flags and short names. `-` stands for none.
-# Only the resources of the simulated server have versions (best first), and the flags s, r, g and a. The others have a
-# kind if the `kubernetes` client has a model for it. A hint for a misspelled name suggests the first similar row.
+# Only the resources of the simulated server have versions (best first), and only those without p have the flags s, r, g
+# and a. A resource has a kind if the `kubernetes` client has a model for it. A hint for a misspelled name suggests the
+# first similar row.
 #
 #   c  cluster-scoped
 #   s  has a status subresource
 #   r  has a scale subresource
 #   g  has a generation; without one, the default filters accept every update
 #   a  in the category "all"
+#   p  plain storage: the simulated server accepts any fields, as for a CRD without a schema
 #   w  well known: handlers may name it without its group, and a parameter after any of its names
 #   x  removed or not stable, so generated RBAC rules don't rely on its scope
 #   u  not served, but authorized like a resource
@@ -42,16 +44,16 @@ core
   serviceaccounts                    ServiceAccount                    v1     w      sa
   services                           Service                           v1     saw    svc
 admissionregistration.k8s.io
-  mutatingadmissionpolicies          MutatingAdmissionPolicy           -      c      -
-  mutatingadmissionpolicybindings    MutatingAdmissionPolicyBinding    -      c      -
-  validatingadmissionpolicies        ValidatingAdmissionPolicy         -      c      -
-  validatingadmissionpolicybindings  ValidatingAdmissionPolicyBinding  -      c      -
+  mutatingadmissionpolicies          MutatingAdmissionPolicy           v1     cp     -
+  mutatingadmissionpolicybindings    MutatingAdmissionPolicyBinding    v1     cp     -
+  validatingadmissionpolicies        ValidatingAdmissionPolicy         v1     cp     -
+  validatingadmissionpolicybindings  ValidatingAdmissionPolicyBinding  v1     cp     -
   mutatingwebhookconfigurations      MutatingWebhookConfiguration      v1     cg     -
   validatingwebhookconfigurations    ValidatingWebhookConfiguration    v1     cg     -
 apiextensions.k8s.io
   customresourcedefinitions          CustomResourceDefinition          v1     csgw   crd,crds
 apiregistration.k8s.io
-  apiservices                        APIService                        -      c      -
+  apiservices                        APIService                        v1     cp     -
 apps
   controllerrevisions                ControllerRevision                v1     w      -
   daemonsets                         DaemonSet                         v1     sgaw   ds
@@ -74,10 +76,10 @@ batch
   cronjobs                           CronJob                           v1     sgaw   cj
   jobs                               Job                               v1     sgaw   -
 certificates.k8s.io
-  certificatesigningrequests         CertificateSigningRequest         -      cw     csr
-  clustertrustbundles                ClusterTrustBundle                -      c      -
+  certificatesigningrequests         CertificateSigningRequest         v1     cwp    csr
+  clustertrustbundles                ClusterTrustBundle                v1     cp     -
   signers                            -                                 -      cu     -
-  podcertificaterequests             PodCertificateRequest             -      -      -
+  podcertificaterequests             PodCertificateRequest             v1     p      -
 coordination.k8s.io
   leasecandidates                    LeaseCandidate                    -      -      -
   leases                             Lease                             v1     -      -
@@ -93,22 +95,22 @@ extensions
   podsecuritypolicies                -                                 -      cx     psp
   replicasets                        -                                 -      x      -
 flowcontrol.apiserver.k8s.io
-  flowschemas                        FlowSchema                        -      c      -
-  prioritylevelconfigurations        PriorityLevelConfiguration        -      c      -
+  flowschemas                        FlowSchema                        v1     cp     -
+  prioritylevelconfigurations        PriorityLevelConfiguration        v1     cp     -
 internal.apiserver.k8s.io
   storageversions                    StorageVersion                    -      c      -
 metrics.k8s.io
   nodes                              -                                 -      c      -
   pods                               -                                 -      -      -
 networking.k8s.io
-  ipaddresses                        IPAddress                         -      c      ip
-  servicecidrs                       ServiceCIDR                       -      c      -
+  ipaddresses                        IPAddress                         v1     cp     ip
+  servicecidrs                       ServiceCIDR                       v1     cp     -
   clustercidrs                       -                                 -      cx     -
   ingressclasses                     IngressClass                      v1     cgw    -
   ingresses                          Ingress                           v1     sgw    ing
   networkpolicies                    NetworkPolicy                     v1     gw     netpol
 node.k8s.io
-  runtimeclasses                     RuntimeClass                      -      c      -
+  runtimeclasses                     RuntimeClass                      v1     cp     -
 policy
   podsecuritypolicies                -                                 -      c      psp
   poddisruptionbudgets               PodDisruptionBudget               v1     sgw    pdb
@@ -118,12 +120,12 @@ rbac.authorization.k8s.io
   rolebindings                       RoleBinding                       v1     -      -
   roles                              Role                              v1     -      -
 resource.k8s.io
-  deviceclasses                      DeviceClass                       -      c      -
-  devicetaintrules                   DeviceTaintRule                   -      c      -
+  deviceclasses                      DeviceClass                       v1     cp     -
+  devicetaintrules                   DeviceTaintRule                   v1     cp     -
   resourcepoolstatusrequests         ResourcePoolStatusRequest         -      c      -
-  resourceslices                     ResourceSlice                     -      c      -
-  resourceclaims                     ResourceClaim                     -      -      -
-  resourceclaimtemplates             ResourceClaimTemplate             -      -      -
+  resourceslices                     ResourceSlice                     v1     cp     -
+  resourceclaims                     ResourceClaim                     v1     p      -
+  resourceclaimtemplates             ResourceClaimTemplate             v1     p      -
   podschedulingcontexts              -                                 -      x      -
   resourceclaimparameters            -                                 -      x      -
   resourceclasses                    -                                 -      cx     -
@@ -134,14 +136,14 @@ scheduling.k8s.io
   workloads                          Workload                          -      x      -
   priorityclasses                    PriorityClass                     v1     cgw    pc
 storage.k8s.io
-  csidrivers                         CSIDriver                         -      c      -
-  csinodes                           CSINode                           -      c      -
-  volumeattachments                  VolumeAttachment                  -      c      -
-  volumeattributesclasses            VolumeAttributesClass             -      c      vac
-  csistoragecapacities               CSIStorageCapacity                -      -      -
+  csidrivers                         CSIDriver                         v1     cp     -
+  csinodes                           CSINode                           v1     cp     -
+  volumeattachments                  VolumeAttachment                  v1     cp     -
+  volumeattributesclasses            VolumeAttributesClass             v1     cp     vac
+  csistoragecapacities               CSIStorageCapacity                v1     p      -
   storageclasses                     StorageClass                      v1     cw     sc
 storagemigration.k8s.io
-  storageversionmigrations           StorageVersionMigration           -      c      -
+  storageversionmigrations           StorageVersionMigration           v1     cp     -
 """
 
 
@@ -158,14 +160,15 @@ class BuiltinResource(NamedTuple):
     has_scale: bool
     has_generation: bool
     is_in_all: bool
+    is_plain_storage: bool
     is_well_known: bool
     is_stable: bool
     is_served: bool
 
     @property
     def is_simulated(self) -> bool:
-        """Return whether the simulated server has the resource."""
-        return bool(self.versions)
+        """Return whether the simulated server knows the resource's fields and rules."""
+        return bool(self.versions) and not self.is_plain_storage
 
 
 def _parse(table: str) -> tuple[BuiltinResource, ...]:
@@ -191,6 +194,7 @@ def _resource(group: str, plural: str, kind: str, versions: str, flags: str, sho
         has_scale="r" in flags,
         has_generation="g" in flags,
         is_in_all="a" in flags,
+        is_plain_storage="p" in flags,
         is_well_known="w" in flags,
         is_stable="x" not in flags,
         is_served="u" not in flags,

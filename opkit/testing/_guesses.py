@@ -13,6 +13,7 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from opkit._apiserver.http.manifests import ManifestError
+from opkit._apiserver.kinds.builtin_kinds import plain_storage_kinds
 from opkit._apiserver.kinds.kind import Kind
 from opkit._apiserver.storage.storage import Key
 from opkit._apiserver.store import ClusterStore
@@ -68,9 +69,16 @@ class PlaceholderCrds:
                 for version in sorted(one.versions, key=version_rank, reverse=True):  # the first is stored
                     if not self._is_served(selector := ResourceSelector(one.plural, one.group, version)):
                         self._define(selector, one.group, version)
-        for selector in named_resources(self._plan):
-            if not self._is_served(selector):
+        named = named_resources(self._plan)
+        # Plain storage comes last, because a placeholder with the same name hides it.
+        for selector in sorted(named, key=lambda one: bool(_plain_storage(one))):
+            if not self._is_served(selector) or self._may_mean_a_crd(selector, named):
                 self._define(selector, selector.group or _GROUP, selector.version or "v1")
+
+    def _may_mean_a_crd(self, selector: ResourceSelector, named: list[ResourceSelector]) -> bool:
+        """Return whether a name such as `ipaddresses` selects plain storage, whose API group no handler names."""
+        found = selector.select(self._store.resources())
+        return found == _plain_storage(selector) and not any(one.group and one.select(found) for one in named)
 
     def is_placeholder(self, name: str) -> bool:
         """Return whether the CRD with this name was guessed."""
@@ -89,7 +97,7 @@ class PlaceholderCrds:
         store = self._store
         if self._is_guessing or not self._made or (real := _defined_by(write)) is None:
             return write(store)
-        if real.key not in self._made and store.kind_at(real.key) is not None:
+        if real.key not in self._made and (known := store.kind_at(real.key)) and not known.is_plain_storage:
             return write(store)
         guesses = [kind for key in self._made if (kind := store.kind_at(key)) and self._stands_for(kind, real)]
         if not guesses:
@@ -99,7 +107,7 @@ class PlaceholderCrds:
             if not selector.select(_resources(real)):
                 raise cannot_replace(real, f"it does not serve {selector}, which a handler uses; {_served(real)}")
         for other in store.kinds():
-            if other not in guesses and _conflicts(other, real):
+            if other not in guesses and not other.is_plain_storage and _conflicts(other, real):
                 raise cannot_replace(real, f"one of its names is in use by {other.qualified}; rename one of them")
         objects = moved_objects(store, guesses, real)
         # Without webhooks, which could reject the CRD after the placeholders are gone.
@@ -148,10 +156,13 @@ class PlaceholderCrds:
         if wanted.group == "" or (group != kind.group and "." not in group):
             return  # a built-in group
         if group != kind.group:
-            if selector.group is not None or is_primary or self._store.records(kind.preferred):
+            is_builtin = bool(_plain_storage(wanted))
+            if selector.group is not None or (is_primary and not is_builtin) or self._store.records(kind.preferred):
                 return
             del self._made[kind.key]
             self._store.delete(crds_of(self._store), kind.qualified, None)
+            if self._is_served(wanted):
+                return
         if group != kind.group or (selector.version is None and version not in kind.served_versions):
             self._define(selector, group, version)
         if wanted.name[0].isupper() and not selector.name[0].isupper():
@@ -168,7 +179,7 @@ class PlaceholderCrds:
         name = body["metadata"]["name"]
         for other in self._store.kinds():
             is_named = other.key == (group, plural) or any(map(selector.matches_kind, _resources(other)))
-            if is_named and other.key not in self._made and not other.is_builtin:
+            if is_named and other.key not in self._made and other.has_crd:
                 raise ManifestError(
                     f"the CRD {other.qualified} does not serve {selector}, which a handler uses; {_served(other)}"
                 )
@@ -195,7 +206,12 @@ def _defined_by(write: Callable[[ClusterStore], object]) -> Kind | None:
         write(scratch)
     except ApiError:
         return None
-    return next((kind for kind in scratch.kinds() if not kind.is_builtin), None)
+    return next((kind for kind in scratch.kinds() if kind.has_crd), None)
+
+
+def _plain_storage(selector: ResourceSelector) -> list[Resource]:
+    """Return the built-in resources that a name selects among those that are only stored."""
+    return selector.select(resource for kind in plain_storage_kinds() for resource in kind.resources)
 
 
 def _resources(kind: Kind) -> list[Resource]:

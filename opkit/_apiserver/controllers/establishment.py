@@ -42,7 +42,7 @@ class CrdController:
                 self._on_crd_deleted(commit.record)
             else:
                 self._reconcile_crd(commit.body, commit.record)
-        elif commit.body is None and not (kind := self._context.catalog[commit.key]).is_builtin:
+        elif commit.body is None and (kind := self._context.catalog[commit.key]).has_crd:
             self._remove_finalizer_if_empty(kind)
 
     def _reconcile_crd(self, body: Raw, record: Record) -> None:
@@ -80,7 +80,7 @@ class CrdController:
         """Stop serving a deleted CRD's kind, and check again the CRDs of its group whose names were rejected."""
         plural, _, group = record.name.partition(".")
         kind = self._context.catalog.get((group, plural))
-        if kind is not None and not kind.is_builtin:
+        if kind is not None and kind.has_crd:
             self._context.catalog.uninstall(kind)
         for other in list(self._context.storage[crds.KEY].all()):
             if other.name.partition(".")[2] == group and _NAMES_REJECTED in other.data:

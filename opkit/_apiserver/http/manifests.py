@@ -18,6 +18,7 @@ from opkit._core.api.body import Raw, reference
 from opkit._crd.placeholders import is_placeholder
 from opkit._files import reader
 from opkit._files.manifests import objects_in
+from opkit._kubemodel.builtin_resources import BUILTIN_RESOURCES
 from opkit.errors import ApiError, NotFound, OpkitError
 
 _SUFFIXES = frozenset({".yaml", ".yml", ".json"})
@@ -145,12 +146,22 @@ async def apply_deferred(store: ClusterStore, body: Raw) -> None:
         raise ManifestError(f"cannot apply {body['kind']} {reference(body)}: {error}") from error
 
 
+def _fix_for(store: ClusterStore, body: Raw) -> str:
+    """Return the advice for a manifest whose kind is not served."""
+    group, kind = body["apiVersion"].rpartition("/")[0], body["kind"]
+    if served := [one.api_version for one in store.resources() if (one.group, one.kind) == (group, kind)]:
+        return f"change its apiVersion to {' or '.join(served)}"
+    if "." not in group or any((one.group, one.kind) == (group, kind) for one in BUILTIN_RESOURCES):
+        return "it is misspelled, or Kubernetes has removed it or does not store it by default"
+    return "is its CRD missing?"
+
+
 async def _apply(cluster: SimulatedCluster, body: Raw) -> Raw:
     try:
         endpoint = cluster.store.endpoint_of(body)  # a CRD is established as soon as it is stored
     except NotFound:
         kind, version = body["kind"], body["apiVersion"]
-        raise ManifestError(f"no kind {kind} is served in {version}: is its CRD missing?") from None
+        raise ManifestError(f"no kind {kind} is served in {version}: {_fix_for(cluster.store, body)}") from None
     meta = body["metadata"]
     where = (meta.get("namespace") or "default") if endpoint.kind.namespaced else None
     # Force, because the files must win over later changes by other field managers.

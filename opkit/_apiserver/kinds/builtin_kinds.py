@@ -10,6 +10,7 @@ import functools
 from collections.abc import Iterator, Mapping
 
 from opkit._apiserver.kinds.kind import ALL_VERBS, METADATA_FIELDS, Conversion, Kind, KindVersion
+from opkit._apiserver.schemas.schema import Schema
 from opkit._core.api.body import Raw
 from opkit._kubemodel.builtin_resources import BUILTIN_RESOURCES, BuiltinResource
 
@@ -86,6 +87,26 @@ _FIELDS: Mapping[str, tuple[str, ...]] = {
 def builtin_kinds() -> tuple[Kind, ...]:
     """Return the built-in kinds. They are immutable, so all simulated API servers share them."""
     return tuple(_describe_kinds())
+
+
+@functools.cache
+def plain_storage_kinds() -> tuple[Kind, ...]:
+    """Return the other kinds that Kubernetes stores. They accept any fields, and have a status subresource."""
+    schema = Schema({"type": "object", "x-kubernetes-preserve-unknown-fields": True})
+    return tuple(
+        Kind(
+            group=resource.group,
+            plural=resource.plural,
+            kind=resource.kind,
+            versions=(KindVersion(resource.versions[0], frozenset({"status"}), schema, is_storage=True),),
+            namespaced=resource.namespaced,
+            short_names=resource.short_names,
+            is_builtin=False,
+            is_plain_storage=True,
+        )
+        for resource in BUILTIN_RESOURCES
+        if resource.is_plain_storage
+    )
 
 
 def _describe_kinds() -> Iterator[Kind]:

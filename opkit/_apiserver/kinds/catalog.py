@@ -22,6 +22,7 @@ class Catalog:
         self._selected: dict[ResourceSelector, list[Endpoint]] = {}
         self._storage = storage
         self._kinds: dict[Key, Kind] = {}
+        self._listed: list[Kind] | None = None
         # Cached, because an endpoint precomputes values for its requests.
         self._endpoints: dict[tuple[str, str, str], Endpoint] = {}
         for kind in kinds:
@@ -34,7 +35,17 @@ class Catalog:
         return self._kinds.get(key)
 
     def all(self) -> list[Kind]:
-        return list(self._kinds.values())
+        """
+        Return the kinds that discovery lists.
+
+        That omits a plain storage kind while a CRD has one of its names, such as `ipaddresses`. Earlier releases served
+        only the CRD, so that name must not become ambiguous.
+        """
+        if self._listed is None:
+            kinds = self._kinds.values()
+            taken = {name for kind in kinds if kind.has_crd for name in kind.names}
+            self._listed = [kind for kind in kinds if not kind.is_plain_storage or taken.isdisjoint(kind.names)]
+        return list(self._listed)
 
     def stored(self) -> list[Kind]:
         """Return the kinds that have their own storage, which excludes access reviews and events.k8s.io Events."""
@@ -72,7 +83,7 @@ class Catalog:
         if selector not in self._selected:
             served = (
                 self.endpoint(kind.group, version, kind.plural).resource()
-                for kind in self._kinds.values()
+                for kind in self.all()
                 for version in kind.served_versions
             )
             self._selected[selector] = [self.endpoint(*found) for found in selector.select(served)]
@@ -80,7 +91,7 @@ class Catalog:
 
     def install(self, kind: Kind) -> None:
         """Start serving a kind in the API, or replace its definition if it is already served."""
-        if not kind.is_builtin:
+        if kind.has_crd:
             kind = dataclasses.replace(kind, converter=self._converter)
         self._kinds[(kind.group, kind.plural)] = kind
         self._forget(kind)
@@ -95,5 +106,6 @@ class Catalog:
     def _forget(self, kind: Kind) -> None:
         """Drop the cached `Endpoint` objects of a kind, because its definition changed or was removed."""
         self._selected.clear()
+        self._listed = None
         for names in [names for names in self._endpoints if (names[0], names[2]) == (kind.group, kind.plural)]:
             del self._endpoints[names]

@@ -117,6 +117,18 @@ class Kind:
     A test fixture that has to guess a CRD from a plural may get the spelling wrong, such as `Webapp` for `WebApp`.
     """
     converter: Converter | None = None
+    is_plain_storage: bool = False
+    """Whether Kubernetes has this kind, but it is served like a custom resource. `is_builtin` is then false."""
+
+    @property
+    def has_crd(self) -> bool:
+        """Return whether a CRD defines this kind."""
+        return not self.is_builtin and not self.is_plain_storage
+
+    @functools.cached_property
+    def names(self) -> frozenset[str]:
+        """Return the lowercase names by which a client can refer to this kind without its API group."""
+        return frozenset(map(str.lower, (self.plural, self.singular or self.kind, self.kind, *self.short_names)))
 
     @property
     def storage_version(self) -> str:

@@ -159,11 +159,18 @@ def rules(cluster):
 
 
 def kinds(cluster):
-    """Some built-in kinds that operators rarely write are not served, such as RuntimeClass and FlowSchema."""
+    """
+    Built-in kinds that operators rarely write, such as APIService and CSIDriver, accept any fields, like a CRD
+    without a schema. Discovery omits one while a CRD has the same name.
+    """
+    assert cluster.create("CSIDriver", "a", "storage.k8s.io/v1", color="red")["color"] == "red"
+
+
+def versions(cluster):
+    """Alpha and beta versions of built-in kinds are not served."""
     for kind, version in (
-        ("APIService", "apiregistration.k8s.io/v1"),
-        ("RuntimeClass", "node.k8s.io/v1"),
-        ("FlowSchema", "flowcontrol.apiserver.k8s.io/v1"),
+        ("Workload", "scheduling.k8s.io/v1beta1"),
+        ("FlowSchema", "flowcontrol.apiserver.k8s.io/v1beta3"),
     ):
         with pytest.raises(ApiError, match="could not find"):
             cluster.create(kind, "a", version)
@@ -184,6 +191,7 @@ ABSENT = [
     events,
     rules,
     kinds,
+    versions,
 ]
 
 
