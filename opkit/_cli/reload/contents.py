@@ -24,6 +24,11 @@ from opkit._apiserver.http.manifests import (
 from opkit._apiserver.store import ClusterStore
 from opkit._cli.embedded_webhooks import WebhookClient
 from opkit._core.api.body import Raw, reference
+from opkit.errors import Invalid
+
+# What Kubernetes keeps for as long as a CRD exists. Replacing the CRD would delete its objects.
+_FIXED_IN_A_CRD = ("status.storedVersions[", "spec.scope", "spec.names.kind")
+_RESTART = "To change a CRD's API version, scope or kind, restart `opkit dev`. If you use --data, name a new file."
 
 
 class ManifestApplier:
@@ -68,8 +73,17 @@ class ManifestApplier:
             if any(needs_webhooks(self._store, body, one, self._deferred) for one in registrations):
                 self._deferred.append(body)
             else:
-                await apply(self._store, [body])
-                self._applied[_key(body)] = body
+                await self._apply_now(body)
+
+    async def _apply_now(self, body: Raw) -> None:
+        try:
+            await apply(self._store, [body])
+        except Invalid as error:
+            fields = (str(cause.get("field")) for cause in error.details.get("causes", ()))
+            if body["kind"] == "CustomResourceDefinition" and any(one.startswith(_FIXED_IN_A_CRD) for one in fields):
+                raise ManifestError(f"{error}\n{_RESTART}") from error
+            raise
+        self._applied[_key(body)] = body
 
     async def activate(self, webhooks: Raw | None) -> None:
         """Register the webhooks of the process that runs from now on, and start applying the other manifests."""

@@ -7,10 +7,11 @@ import random
 
 import pytest
 
+from opkit._apiserver.http.manifests import ManifestError
 from opkit._apiserver.store import ClusterStore
 from opkit._cli.embedded_webhooks import WebhookClient
 from opkit._cli.reload.contents import ManifestApplier
-from opkit._crd.placeholders import as_placeholder, is_placeholder
+from opkit._crd.placeholders import as_placeholder, is_placeholder, permissive_version
 from opkit.testing._crds import permissive_crd
 
 
@@ -67,3 +68,42 @@ def test_crd_of_a_class_overrides_the_crd_file(store, tmp_path):
     )
     asyncio.run(applier(store, tmp_path).apply_changes([permissive_crd("cakes", "Cake", "example.com")]))
     assert store.endpoint("example.com", "v1", "cakes")
+
+
+@pytest.mark.parametrize(
+    "edit",
+    [
+        {"versions": [permissive_version("v1alpha1")]},
+        {"scope": "Cluster"},
+        {"names": {"plural": "shops", "singular": "shop", "kind": "Store"}},
+    ],
+    ids=["version", "scope", "kind"],
+)
+def test_a_change_that_a_crd_does_not_allow_asks_for_a_restart(store, tmp_path, edit):
+    crd = permissive_crd("shops", "Shop", "example.com")
+    contents = applier(store, tmp_path)
+    asyncio.run(contents.apply_changes([crd]))
+    with pytest.raises(ManifestError, match="restart `opkit dev`"):
+        asyncio.run(contents.apply_changes([{**crd, "spec": {**crd["spec"], **edit}}]))
+
+
+def test_a_bundle_may_have_kinds_that_are_only_stored(store, tmp_path):
+    service = "{apiVersion: apiregistration.k8s.io/v1, kind: APIService, metadata: {name: v1.usage.example.com}}"
+    (tmp_path / "bundle.yaml").write_text(service)
+    asyncio.run(applier(store, tmp_path).apply_changes([]))
+    assert store.find(store.endpoint("apiregistration.k8s.io", "v1", "apiservices"), "v1.usage.example.com")
+
+
+@pytest.mark.parametrize(
+    ("api_version", "kind", "advice"),
+    [
+        ("example.com/v2", "Shop", "change its apiVersion to example.com/v1"),
+        ("storage.k8s.io/v1beta1", "CSIDriver", "change its apiVersion to storage.k8s.io/v1"),
+        ("policy/v1beta1", "PodSecurityPolicy", "Kubernetes has removed it"),
+        ("example.com/v1", "Cart", "is its CRD missing"),
+    ],
+)
+def test_a_kind_that_is_not_served_gets_the_advice_that_fits(store, tmp_path, api_version, kind, advice):
+    (tmp_path / "one.yaml").write_text(f"{{apiVersion: {api_version}, kind: {kind}, metadata: {{name: a}}}}")
+    with pytest.raises(ManifestError, match=advice):
+        asyncio.run(applier(store, tmp_path).apply_changes([permissive_crd("shops", "Shop", "example.com")]))
