@@ -133,7 +133,7 @@ def _documents(file: Path, warn: Warn, *, is_named: bool = False) -> Iterator[An
         except (OSError, reader.FileError) as error:
             warn(f"Ignoring a file that may contain a CRD: {error}")
         return
-    for line, part in _parts(text):
+    for line, part in _parts(reader.with_final_newline(text)):
         if is_named and _IS_CRD.search(part):
             yield from _parse_named(part, file, line)
         elif _CRD in part:

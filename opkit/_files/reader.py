@@ -50,11 +50,17 @@ def read_documents(path: str | os.PathLike[str], *, allow_duplicate_keys: bool =
 
 
 def decode_documents(
-    data: bytes, path: str | os.PathLike[str], *, allow_duplicate_keys: bool = False, unique_keys: Collection[str] = ()
+    data: bytes,
+    path: str | os.PathLike[str],
+    *,
+    allow_duplicate_keys: bool = False,
+    unique_keys: Collection[str] = (),
+    is_kubeconfig: bool = False,
 ) -> list[Any]:
     """Decode and parse the JSON or YAML documents in `data`. Errors name `path`."""
 
     def parse(text: str) -> list[Any]:
+        text = text if is_kubeconfig else with_final_newline(text)
         return parse_documents(text, path, allow_duplicate_keys=allow_duplicate_keys, unique_keys=unique_keys)
 
     _check_size(len(data), path)
@@ -70,6 +76,11 @@ def decode_documents(
             raise
         return documents
     return parse(text)
+
+
+def with_final_newline(text: str) -> str:
+    """Complete the last line, as kubectl does for manifests but not for a kubeconfig. A block scalar keeps its end."""
+    return text.removesuffix("\n") + "\n"
 
 
 def parse_documents(

@@ -20,7 +20,7 @@ from typing import Any, NoReturn
 from opkit._client.auth.connection_info import load_authorities
 from opkit._client.auth.plugin import run_plugin
 from opkit._client.auth.proxies import checked_proxy
-from opkit._files.reader import FileError, read_documents, read_text
+from opkit._files.reader import FileError, decode_documents, read_bytes, read_text
 from opkit.errors import CredentialsError
 
 _Check = Callable[[Any, str, Path], Any]
@@ -39,12 +39,12 @@ _TYPES: dict[type, str] = {
 def read_fields(path: Path) -> dict[str, Any]:
     """Return the type-checked content of one kubeconfig, without null fields. Raises `CredentialsError`."""
     try:
-        # kubectl reads only the first document.
-        content = next(iter(read_documents(path, allow_duplicate_keys=True)), None)
+        documents = decode_documents(read_bytes(path), path, allow_duplicate_keys=True, is_kubeconfig=True)
     except OSError as error:
         raise CredentialsError(f"the kubeconfig {path} can't be read: {error.strerror}") from None
     except FileError as error:
         raise CredentialsError(f"the kubeconfig {error}") from None
+    content = documents[0] if documents else None  # kubectl reads only the first document
     if content is None:
         return {}
     if not isinstance(content, dict):

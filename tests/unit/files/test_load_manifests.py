@@ -113,3 +113,19 @@ def test_text_has_the_size_limit_of_a_file():
 def test_only_text_is_accepted(value):
     with pytest.raises(TypeError, match="takes YAML or JSON as str or bytes"):
         opkit.load_manifests(value)
+
+
+@pytest.mark.parametrize("end", ["", "\n", "\r\n"], ids=repr)
+@pytest.mark.parametrize(("style", "value"), [("|", "a\nb\n"), ("|+", "a\nb\n"), (">", "a b\n"), ("|-", "a\nb")])
+def test_a_block_at_the_end_does_not_depend_on_a_final_newline(style, value, end):
+    (manifest,) = opkit.load_manifests(f"{as_yaml('a')}data:\n  text: {style}\n    a\n    b{end}")
+    assert manifest["data"] == {"text": value}
+
+
+def test_a_test_reads_such_a_block_from_a_file(event_injector, tmp_path):
+    (tmp_path / "a.yaml").write_text(f"{as_yaml('a')}data:\n  text: |\n    a")
+    registry = opkit.Registry()
+    opkit.reconcile("configmaps", registry=registry)(lambda: None)
+    op = event_injector(registry)
+    op.apply(tmp_path / "a.yaml")
+    assert op.get("configmaps", "a")["data"] == {"text": "a\n"}

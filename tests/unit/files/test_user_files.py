@@ -6,6 +6,7 @@ import threading
 
 import pytest
 
+from opkit._client.auth.kubeconfig import read_fields
 from opkit._files import limits
 from opkit._files.reader import FileError, read_documents, read_text, read_token
 
@@ -143,3 +144,9 @@ def test_a_token_is_one_line(file):
     with pytest.raises(FileError, match="several lines") as caught:
         read_token(file("hunter2\nhunter3\n"))
     assert "hunter" not in str(caught.value)
+
+
+def test_a_token_in_a_block_at_the_end_of_a_kubeconfig_gets_no_newline(tmp_path):
+    """kubectl completes the last line only of manifests."""
+    (tmp_path / "config").write_text("users:\n- name: a\n  user:\n    token: >\n      secret")
+    assert read_fields(tmp_path / "config")["users"]["a"]["token"] == "secret"
