@@ -87,11 +87,16 @@ class Layout:
         return done.stderr
 
 
+HAS_BYTECODE = "import os; assert os.path.exists(util.find_spec('opkit').cached) and version('shop') == '1.0'"
+
 LAYOUTS = {
     "poetry-package": Layout(POETRY_CORE + POETRY_PACKAGE + POETRY_NEEDS, SRC, "poetry"),
     "poetry-application": Layout(POETRY_CORE + POETRY_APPLICATION + POETRY_NEEDS, MODULES, "poetry", ""),
     "poetry-without-lock": Layout(POETRY_CORE + POETRY_APPLICATION + POETRY_NEEDS, SRC, check=""),
     "poetry-without-module": Layout(POETRY_CORE + PROJECT, MODULES, "poetry", ""),
+    "poetry-with-license": Layout(
+        f'{POETRY_CORE}{PROJECT}license = {{file = "legal/LICENSE"}}\n', {**FLAT, "legal/LICENSE": "MIT"}, "poetry"
+    ),
     "poetry-without-backend": Layout(POETRY_PACKAGE + POETRY_NEEDS, SRC, "poetry"),
     "poetry-with-paths": Layout(
         f'{POETRY_CORE}{POETRY_PACKAGE}{POETRY_NEEDS}prices = {{path = "lib", develop = true}}\n'
@@ -132,7 +137,7 @@ LAYOUTS = {
         arguments=("shop/handlers.py", "--build-context=."),
     ),
     "uv-application": Layout(f'{PROJECT}[dependency-groups]\ndev = ["iniconfig"]\n', MODULES, "uv", ""),
-    "uv-package": Layout(SETUPTOOLS + PROJECT, FLAT, "uv"),
+    "uv-package": Layout(SETUPTOOLS + PROJECT, FLAT, "uv", HAS_BYTECODE),
     "uv-with-data": Layout(
         f"{PROJECT}[tool.uv]\npackage = true\n",
         {**SRC, "src/shop/pod.yaml": ""},

@@ -17,7 +17,7 @@ from opkit._generate.deployment_options.installation import Certificates, Instal
 from opkit._generate.image import layout_notes
 from opkit._generate.image.install_steps import HOME, Contents, steps_for
 from opkit._generate.image.opkit_source import OpkitSource
-from opkit._generate.image.project_layout import Project
+from opkit._generate.image.project_layout import Layout, Project
 from opkit._generate.image.python_version import PythonRequirements
 from opkit._generate.image.requirements import POETRY_LOCK, PROJECT
 from opkit._registry.plan.plan import Plan
@@ -125,6 +125,8 @@ class Image:
             names += [handler.removeprefix(f"{HOME}/"), f"{module}.py", f"src/{module}.py"]
         if project.installs_itself or project.locked:
             names.append(PROJECT)
+        if project.installs_itself or project.layout is Layout.POETRY:
+            names.append(project.license_file)
         if project.installs_itself:
             names += [project.table(table).get("readme") for table in ("project", "tool.poetry")]
         return sorted({name for name in names if isinstance(name, str) and os.path.isfile(project.folder / name)})

@@ -31,7 +31,10 @@ _UV_PIP = ("uv", "pip", "install", "--no-sources", "--python", "/venv")
 # A plugin may need git, and the lock file already has its effect on the dependencies.
 _POETRY = ("poetry", "install", "--no-interaction", "--no-plugins", "--only=main", "--compile")
 _RUNTIME = ("dumb-init", "uvloop")
-_GIT = "command -v git || (apt-get update && apt-get install -y --no-install-recommends git openssh-client)"
+_GIT = (
+    "command -v git || (apt-get update && apt-get install -y --no-install-recommends git openssh-client) || "
+    "echo 'Continuing without git.'"
+)
 
 _LOCKED = "/venv/locked.txt"
 _LIST = "dependencies.txt"
@@ -66,10 +69,7 @@ class Steps:
 def steps_for(contents: Contents) -> Steps:
     """Return the instructions that install opkit, a project and its dependencies."""
     steps = _STEPS[contents.project.layout](contents)
-    url = contents.opkit.url if contents.opkit else None
-    # Poetry has its own git client.
-    dependencies = "" if contents.project.layout is Layout.POETRY else contents.project.text
-    git = [_run("sh", "-c", _GIT)] if re.search(r"git\+|\bgit = ", f"{url} {dependencies}") else []
+    git = ["# For dependencies from git. If there are none, you can remove this step.", _run("sh", "-c", _GIT)]
     return dataclasses.replace(steps, build=[*git, *steps.build], final=[*steps.final, *_extend_module_path(contents)])
 
 
@@ -142,6 +142,8 @@ def _uv(contents: Contents) -> Steps:
     build = [
         _run("pip", "install", "--no-cache-dir", project.uv_requirement),
         "ENV UV_PROJECT_ENVIRONMENT=/venv UV_NO_CACHE=1",
+        "# Unlike pip, uv compiles no bytecode by default, so every start would have to.",
+        "ENV UV_COMPILE_BYTECODE=1",
         "# The last stage has only the base image's Python.",
         "ENV UV_PYTHON=/venv/bin/python UV_PYTHON_DOWNLOADS=never",
         f"COPY {PROJECT} {UV_LOCK} {HOME}/",
@@ -189,6 +191,8 @@ def _copy_for_poetry(project: Project) -> Iterator[str]:
         yield from _copy_project(project)  # resolving may read any file
         return
     yield f"COPY {PROJECT} {POETRY_LOCK} {HOME}/"
+    if project.license_file:  # Poetry reads it even with --no-root
+        yield _copy(project.license_file)
     for package in project.locked:
         if package.kind == "file" and package.is_main and project.can_read(package):
             yield _copy(package.location)

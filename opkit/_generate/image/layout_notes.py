@@ -23,6 +23,7 @@ from opkit._generate.image.requirements import (
     read_toml,
     requirements_in,
     table_at,
+    toml_error,
 )
 from opkit._generate.image.wheel import DISTRIBUTION
 from opkit._registry.plan.printing import short_path
@@ -58,6 +59,7 @@ _OTHER_LISTS = {
 def notes(contents: Contents, dockerfile: str) -> Iterator[str]:
     """Yield the notes on a new Dockerfile."""
     project = contents.project
+    yield from _invalid_files(project)
     yield from _ignored_files(project)
     if project.layout is Layout.REQUIREMENTS:
         yield from _requirements_notes(project)
@@ -70,6 +72,13 @@ def notes(contents: Contents, dockerfile: str) -> Iterator[str]:
     yield from _lock_conflicts(contents) if contents.opkit else _missing_extras(contents)
     yield from _other_wheel_notes(project)
     yield from _version_notes(project, dockerfile)
+
+
+def _invalid_files(project: Project) -> Iterator[str]:
+    lock_files = [project.file] if project.file in (UV_LOCK, POETRY_LOCK) else []
+    for name in (PROJECT, *lock_files):
+        if error := toml_error(project.folder / name):
+            yield f"{error}, and generate the Dockerfile again"
 
 
 def _ignored_files(project: Project) -> Iterator[str]:

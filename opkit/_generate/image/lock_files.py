@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from opkit._generate.image.requirements import POETRY_LOCK, UV_LOCK, name_in, read_toml
+from opkit._generate.image.requirements import POETRY_LOCK, PROJECT, UV_LOCK, name_in, read_toml, table_at
 from opkit._generate.image.wheel import DISTRIBUTION
 
 if TYPE_CHECKING:
@@ -46,7 +46,8 @@ def locked_packages(file: Path) -> list[LockedPackage]:
         if file.name == UV_LOCK:
             return list(_from_uv(read_toml(file)["package"]))
         if file.name == POETRY_LOCK:
-            return list(_from_poetry(read_toml(file)["package"]))
+            declared = table_at(read_toml(file.with_name(PROJECT)), "tool.poetry.dependencies")
+            return list(_from_poetry(read_toml(file)["package"], declared))
     return []
 
 
@@ -91,10 +92,13 @@ def _wheel_tags(files: Iterable[dict[str, Any]]) -> frozenset[tuple[str, str]]:
     return frozenset((python, match[2]) for match in matches if match for python in match[1].split("."))
 
 
-def _from_poetry(packages: list[dict[str, Any]]) -> Iterator[LockedPackage]:
+def _from_poetry(packages: list[dict[str, Any]], declared: dict[str, Any]) -> Iterator[LockedPackage]:
+    # Poetry 1.5 to 1.8 record no groups. They take the main dependencies only from their own table.
+    root = [{"name": "", "source": {"virtual": "."}, **_edges_of({"dependencies": declared})}] if declared else []
+    main = _main_names([*root, *({"name": one["name"], "source": {}, **_edges_of(one)} for one in packages)])
     for package in packages:
         source = package.get("source", {})
-        groups = package.get("groups", [package.get("category", "main")])  # older formats have no groups
+        groups = package.get("groups", [package.get("category", "main" if package["name"] in main else "dev")])
         is_main = "main" in groups and not package.get("optional")
         yield LockedPackage(
             name=package["name"],
@@ -104,6 +108,20 @@ def _from_poetry(packages: list[dict[str, Any]]) -> Iterator[LockedPackage]:
             is_main=is_main,
             wheel_tags=_wheel_tags(package.get("files", ())),
         )
+
+
+def _edges_of(package: dict[str, Any]) -> dict[str, Any]:
+    """Return the dependencies of a package in poetry.lock, in the format of uv.lock."""
+    edges = []
+    for name, value in package.get("dependencies", {}).items():
+        for constraint in value if isinstance(value, list) else [value]:
+            options = constraint if isinstance(constraint, dict) else {}
+            edges.append({**options, "name": name_in(name), "extra": list(map(name_in, options.get("extras", ())))})
+    extras = {name_in(extra): set(map(name_in, names)) for extra, names in package.get("extras", {}).items()}
+    return {
+        "dependencies": [edge for edge in edges if not edge.get("optional")],
+        "optional-dependencies": {extra: [edge for edge in edges if edge["name"] in extras[extra]] for extra in extras},
+    }
 
 
 def _from_uv(packages: list[dict[str, Any]]) -> Iterator[LockedPackage]:

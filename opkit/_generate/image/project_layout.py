@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import enum
 import os
+import posixpath
 import re
 from pathlib import Path
 from typing import Any
@@ -126,6 +127,12 @@ class Project:
     def has_setup_options(self) -> bool:
         """Return whether setup.cfg describes a package, and not only other tools."""
         return bool(re.search(r"^\[(metadata|options)\]", read_optional(self.folder / "setup.cfg"), re.MULTILINE))
+
+    @property
+    def license_file(self) -> str | None:
+        """Return the path in `license = {file = ...}` of pyproject.toml, if that file exists."""
+        path = posixpath.normpath(str(self.table("project.license").get("file", "")))
+        return path if os.path.isfile(self.folder / path) else None
 
     @property
     def has_src(self) -> bool:

@@ -74,6 +74,19 @@ def read_toml(file: Path) -> dict[str, Any]:
     return {}
 
 
+def toml_error(file: Path) -> str | None:
+    """Return why a TOML file can't be parsed, with the position, or `None` if it is valid or missing."""
+    try:
+        tomllib.loads(reader.read_text(file))
+    except tomllib.TOMLDecodeError as error:
+        return f"{file.name}: not TOML: {error}; correct the syntax there"
+    except reader.FileError as error:
+        return str(error)
+    except OSError:
+        return None
+    return None
+
+
 def without_comments(file: Path) -> str:
     """Return the text of a file without its `#` comments. Raises `OpkitError`."""
     try:

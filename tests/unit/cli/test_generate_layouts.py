@@ -1,5 +1,6 @@
 """Test what `opkit generate` makes of an existing project's files. tests/e2e/test_image.py follows the Dockerfiles."""
 
+import re
 from pathlib import Path
 
 import pytest
@@ -236,3 +237,69 @@ def test_the_lock_file_of_a_workspace_is_reported_for_its_member(generate):
 
     lock = 'package = [{name = "top", source = {virtual = "."}}, {name = "shop", source = {editable = "shop"}}]'
     assert "ignores the dependencies of shop" in generate({"uv.lock": lock}, "shop", "--build-context=.").stderr
+
+
+@pytest.mark.parametrize("path", ["LICENSE", "legal/terms.txt"])
+def test_poetry_gets_the_license_file_with_its_lock_file(generate, path):
+    project = f'{POETRY_APPLICATION}{PROJECT}license = {{file = "./{path}"}}'
+    result = generate({**poetry_lock("six"), "pyproject.toml": project, path: "", ".dockerignore": path})
+    assert result.stdout.index(f"COPY {path} /app/{path}") < result.stdout.index('"poetry", "install"')
+    assert f"add the line !{path}" in result.stderr
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"requirements.txt": "-r base.txt", "base.txt": "tools @ git+https://git.example.com/tools.git"},
+        {"setup.py": "import setuptools", "setup.cfg": "[options]\ninstall_requires = a @ git+https://example.com/a"},
+    ],
+)
+def test_git_is_installed_before_the_dependencies(generate, files):
+    stage = generate(files).stdout.partition(" AS build\n")[2]
+    assert stage.index("apt-get install") < stage.index('"install"')
+
+
+@pytest.mark.parametrize("other", [{}, {"requirements.txt": ""}, {"uv.lock": ""}])
+@pytest.mark.parametrize("text", ['[project]\nname = "shop\n', "[project]\n<<<<<<< HEAD\n"])
+def test_a_pyproject_that_is_not_toml_is_reported_with_the_position(generate, other, text):
+    assert re.search(r"pyproject.toml: not TOML: .*line 2, column", generate({"pyproject.toml": text, **other}).stderr)
+
+
+def test_uv_compiles_bytecode(generate):
+    text = generate({"pyproject.toml": PROJECT, "uv.lock": ""}).stdout
+    assert text.index("UV_COMPILE_BYTECODE=1") < text.index('"uv", "sync"')
+
+
+def test_a_lock_file_that_is_not_toml_is_reported(generate):
+    assert "uv.lock: not TOML" in generate({"pyproject.toml": PROJECT, "uv.lock": "<<<<<<< HEAD"}).stderr
+
+
+LOCK_WITHOUT_GROUPS = """
+[[package]]
+name = "click"
+version = "8.1.7"
+[[package]]
+name = "flask"
+version = "3"
+dependencies = {Click = [{version = "<9", python = "<3.12"}, {version = "*", python = ">=3.12"}]}
+[[package]]
+name = "some-client"
+version = "1"
+dependencies = {click = {version = "*", optional = true}}
+extras = {cli = ["click (>=8)"]}
+"""
+
+
+@pytest.mark.parametrize(
+    ("dependency", "needs_click"),
+    [
+        ('Some_Client = "*"', False),
+        ('Some_Client = {version = "*", extras = ["cli"]}', True),
+        ('flask = "*"', True),
+        ('click = "*"', True),
+    ],
+)
+def test_a_lock_of_poetry_1_8_gets_notes_only_about_the_main_packages(generate, dependency, needs_click):
+    project = f'{POETRY_APPLICATION}[tool.poetry.dependencies]\npython = "^3.11"\n{dependency}'
+    result = generate({"pyproject.toml": project, "poetry.lock": LOCK_WITHOUT_GROUPS})
+    assert ("replaces the click" in result.stderr) is needs_click
