@@ -26,10 +26,20 @@ Next:
 @click.command()
 @click.argument("name", type=click.Path(path_type=Path))
 @click.option("--group", default="example.com", show_default=True, help="The API group of the custom resource.")
+@click.option("--api-version", default="v1", show_default=True, help="Its API version, such as v1alpha1.")
 @click.option("--kind", help="The kind of the custom resource.  [default: derived from NAME]")
+@click.option("--cluster-scoped", is_flag=True, help="Make a kind whose objects have no namespace.")
 @click.option("--plain", is_flag=True, help="Use dicts and a CRD file instead of pydantic models.")
 @opkit_source_option
-def init(name: Path, group: str, kind: str | None, plain: bool, opkit_source: OpkitSource | None) -> None:
+def init(
+    name: Path,
+    group: str,
+    api_version: str,
+    kind: str | None,
+    cluster_scoped: bool,
+    plain: bool,
+    opkit_source: OpkitSource | None,
+) -> None:
     """
     Create an operator project in the directory NAME.
 
@@ -38,7 +48,7 @@ def init(name: Path, group: str, kind: str | None, plain: bool, opkit_source: Op
     Example: opkit init web-shop --group shops.example.com
     """
     try:
-        names = ResourceNames.of(name.absolute().name, group, kind)
+        names = ResourceNames.of(name.absolute().name, group, kind, api_version)
     except ValueError as error:
         raise click.UsageError(str(error)) from None
     if not plain and importlib.util.find_spec("pydantic") is None:
@@ -46,7 +56,7 @@ def init(name: Path, group: str, kind: str | None, plain: bool, opkit_source: Op
     if name.exists() and (not name.is_dir() or any(name.iterdir())):
         raise Failure(f"{name} already exists and is not an empty directory")
     opkit = opkit_source or OpkitSource()
-    for path, text in project_files(names, typed=not plain, opkit=opkit).items():
+    for path, text in project_files(names, typed=not plain, namespaced=not cluster_scoped, opkit=opkit).items():
         (name / path).parent.mkdir(parents=True, exist_ok=True)
         (name / path).write_text(text, encoding="utf-8")
     # A URL is in pyproject.toml, where `generate` finds it.

@@ -20,10 +20,32 @@ _TOKEN = re.compile(r'"[^"]*"|#.*|\.\w+|(?P<identifier>\w+)')
 # The line length of ruff and black.
 _MAX_LINE = 88
 
+# What differs for a cluster-scoped kind, as patterns and their replacements.
+_CLUSTER_SCOPED = {
+    r"(@opkit\.resource\(.*)\)": r"\1, namespaced=False)",
+    r'"metadata": \{("name": [\w.]+), "labels": labels\}': (
+        '"metadata": {\n'
+        "            \\1,\n"
+        "            # The owner has no namespace, so its children must name theirs.\n"
+        '            "namespace": "default",\n'
+        '            "labels": labels,\n'
+        "        }"
+    ),
+    "scope: Namespaced": "scope: Cluster",
+    "  namespace: default\n": "",
+    " in its namespace,": ",",
+    "rolebinding shop-editors -n NAMESPACE": "clusterrolebinding shop-editors",
+}
 
-def project_files(names: ResourceNames, *, typed: bool, opkit: OpkitSource | None = None) -> dict[str, str]:
+
+def project_files(
+    names: ResourceNames, *, typed: bool, namespaced: bool = True, opkit: OpkitSource | None = None
+) -> dict[str, str]:
     """Return the contents of the project's files by relative path."""
     templates = {**_read("common"), **_read("typed" if typed else "plain")}
+    edits = {"- name: v1\n": f"- name: {names.version}\n", **({} if namespaced else _CLUSTER_SCOPED)}
+    for pattern, replacement in edits.items():
+        templates = {path: re.sub(pattern, replacement, text) for path, text in templates.items()}
     opkit = opkit or OpkitSource()
     extras = ["metrics", "models"] if typed else ["metrics"]
     words = {
@@ -51,6 +73,8 @@ def _words(names: ResourceNames) -> dict[str, str]:
         "get shops": f"get {names.for_kubectl}",
         "patch shops": f"patch {names.for_kubectl}",
         '"shops"': f'"{names.for_kubectl}"',
+        "v1.example.com": f"{names.version}.{names.group}",
+        "example.com/v1": f"{names.group}/{names.version}",
         "example.com": names.group,
         '"deployments"': f'"{deployments}"',
         "get deployments": f"get {deployments}",

@@ -15,6 +15,7 @@ from opkit._registry.declarations import arguments
 from opkit._registry.plan.resource_names import plural_of
 
 _KIND = re.compile(r"[A-Z][A-Za-z0-9]*")
+_VERSION = re.compile(r"v[0-9]{1,9}((alpha|beta)[0-9]{1,9})?")
 _GROUP = bounded(rf"{DNS_LABEL}\.{DOMAIN}", 253)
 
 # The longest DNS label, and the longest `reportingComponent` of an Event.
@@ -46,9 +47,10 @@ class ResourceNames:
     kind: str
     operator: str
     """The operator's `settings.name`. It comes from the project, because another one may have the same kind."""
+    version: str
 
     @classmethod
-    def of(cls, project: str, group: str, kind: str | None = None) -> ResourceNames:
+    def of(cls, project: str, group: str, kind: str | None = None, version: str = "v1") -> ResourceNames:
         """Derive the names for a project: `web-shop` gives `WebShop`. Raises `ValueError` for an invalid name."""
         kind = kind or "".join(word[:1].upper() + word[1:] for word in re.split(r"[-_. ]+", project))
         if not _KIND.fullmatch(kind):
@@ -62,7 +64,9 @@ class ResourceNames:
             raise ValueError(
                 f"{group!r} is not a valid API group: use a domain that you own, such as shops.example.com"
             )
-        names = cls(group, kind, f"{dns_label(project)}.{group}"[:_MAX_NAME].rstrip(".-"))
+        if not _VERSION.fullmatch(version):
+            raise ValueError(f"{version!r} is not an API version: pass --api-version such as v1, v2beta1 or v1alpha1")
+        names = cls(group, kind, f"{dns_label(project)}.{group}"[:_MAX_NAME].rstrip(".-"), version)
         if len(f"{names.plural}.{group}") > _MAX_CRD_NAME:
             raise ValueError(
                 f"the CRD's name {names.plural}.{group} has over {_MAX_CRD_NAME} characters: pass a shorter --group"

@@ -77,3 +77,29 @@ def test_operator_has_one_name_in_all_files(create, opkit_command, kind, options
     files = [path for path in Path().rglob("*") if path.is_file() and path.suffix not in (".whl", ".pyc")]
     names = {name for path in files for name in re.findall(r"(?<![-\w])\w+-operator\b", path.read_text())}
     assert names == {f"{kind.lower()}-operator"}
+
+
+@TEMPLATES
+@pytest.mark.parametrize(("scope", "scope_options"), [("Namespaced", ()), ("Cluster", ("--cluster-scoped",))])
+def test_the_api_version_and_the_scope_can_be_chosen(
+    create, opkit_command, event_injector, options, scope, scope_options
+):
+    create("--kind", "Field", "--api-version", "v1alpha1", *scope_options, *options)
+    for command in (["check"], ["generate", "--check"]):
+        result = opkit_command(*command)
+        assert (result.exit_code, result.stderr) == (0, "")
+    spec = yaml.safe_load(Path("config/crds/fields.example.com.yaml").read_text())["spec"]
+    assert (spec["scope"], [version["name"] for version in spec["versions"]]) == (scope, ["v1alpha1"])
+    op = event_injector(Path("handlers.py").absolute())
+    sample = op.add(yaml.safe_load(Path("sample.yaml").read_text()))
+    op.drain()
+    assert op.get("deployments", "first", "default").spec["replicas"] == 2
+    op.delete(sample)
+    op.drain()
+    assert not op.list("deployments")
+
+
+@pytest.mark.parametrize("version", ["1", "V1", "v1alpha", "example.com/v1", ""])
+def test_an_invalid_api_version_is_rejected_before_anything_is_written(opkit_command, folder, version):
+    result = opkit_command("init", "shop", "--api-version", version)
+    assert result.exit_code == 2 and "v1alpha1" in result.stderr and not list(folder.iterdir())
