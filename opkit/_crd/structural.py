@@ -171,7 +171,6 @@ class StructuralSchema:
         self.problems: list[str] = []
         self.library_descriptions: set[str] = set()
         self._key_defaults: dict[str, Any] = {}
-        self._library_models: set[str] = set()
         self._is_in_library = False
         self._has_value_checks = has_value_checks
         self._definitions = found.get("$defs", {})
@@ -222,8 +221,6 @@ class StructuralSchema:
             self._is_in_library = False
 
     def _record_library_facts(self, found: Schema, path: str) -> None:
-        if LIBRARY_MODEL in found:
-            self._library_models.add(path)
         if KEY_DEFAULT in found:
             self._key_defaults[path] = found[KEY_DEFAULT]
         if text := found.get("description" if self._is_in_library else LIBRARY_MODEL):
@@ -338,17 +335,7 @@ class StructuralSchema:
             made[LIST_KEYS] = found[LIST_KEYS]
             self._default_keys(items[0], found[LIST_KEYS], path)
             self._check_keys(items[0], found[LIST_KEYS], path)
-        elif kind is None and not found.get(ATOMIC) and self._is_named(items[0], f"{path}[]"):
-            self._note(
-                path,
-                'server-side apply replaces the whole list; with opkit.schema.list_map("name") it merges the '
-                "items by name",
-            )
         return made
-
-    def _is_named(self, item: Schema, path: str) -> bool:
-        """Return whether a name seems to identify a list's items. Those of volume mounts and the like may repeat."""
-        return "name" in item.get("properties", {}) and path not in self._library_models
 
     def _default_keys(self, items: Schema, keys: list[str], path: str) -> None:
         """Give the optional keys of a `kubernetes` model their defaults in Go, such as TCP for a port's protocol."""

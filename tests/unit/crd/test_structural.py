@@ -240,7 +240,6 @@ def test_types_that_a_crd_cannot_express_are_rejected(type_, problem):
         (datetime.timedelta, "Spec.f: timedelta can't parse durations such as 1h30m"),
         (Strict, "Spec.f: the API server prunes unknown fields instead of rejecting them"),
         (YamlNames, "Spec.f: YAML reads the field name n as a boolean or null"),
-        (list[Port], "Spec.f: server-side apply replaces the whole list"),
         (dict[Annotated[str, Field(pattern="^a")], int], "Spec.f: the API server does not check the keys"),
     ],
 )
@@ -248,6 +247,11 @@ def test_types_that_behave_differently_in_a_crd_cause_a_warning(type_, note):
     found = field(type_)
     assert [one for one in found.notes if one.startswith(note)]
     assert found.problems == []
+
+
+def test_a_list_of_items_with_names_causes_no_warning():
+    """A name may be optional, or may repeat."""
+    assert field(list[Port]).notes == []
 
 
 def test_optional_enum_with_a_default_causes_a_warning():

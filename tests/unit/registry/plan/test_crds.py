@@ -229,16 +229,13 @@ def test_referenced_class_from_another_registry_generates_its_crd(registry):
 
 def test_schema_warnings_are_in_the_plan(registry):
 
-    class Port(BaseModel):
-        name: str
-
     class Ports(BaseModel):
-        ports: list[Port]
+        model_config = {"extra": "forbid"}
+        http: int = 80
 
     declared(of=Ports)
     plan = registry.compile()
-    note = "Ports.ports: server-side apply replaces the whole list; "
-    note += 'with opkit.schema.list_map("name") it merges the items by name'
+    note = "Ports: the API server prunes unknown fields instead of rejecting them"
     assert plan.notes == (note,) == tuple(plan.as_dict()["notes"])
     assert f"CRD webapps.example.com: v1\nnote: {note}\n" in str(plan)
 
