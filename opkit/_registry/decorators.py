@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 
 from opkit._core.api.selector import AnyLabelSelector
 from opkit._core.api.watch import Watch
-from opkit._core.config.defaults import starting_with
+from opkit._core.config.defaults import defaults_of, starting_with
 from opkit._core.config.settings import ReconcileStrategy
 from opkit._core.reconcile.retry import Retry
 from opkit._crd.objects import Object, ResourceClass, bind_resource
@@ -475,16 +475,16 @@ def use_defaults(version: str, registry: Registry | None = None) -> None:
     Select the defaults of an opkit version, which are safer than those of a program that declares none.
 
     Call this at module level. It applies to all handlers of the registry, including those above it, but not to hosted
-    kopf handlers. Explicit settings and arguments still win. `opkit check` lists the defaults in effect.
+    kopf handlers. Explicit settings and arguments still win. Without this call, `opkit check` lists the risks.
 
-    - `version`: `"0.4"`.
+    - `version`: a release since 0.4, such as `"0.5"`. It selects the newest defaults that this release had.
     - `registry`: the registry to use.
 
     ```python
     opkit.use_defaults("0.4")
     ```
     """
-    if (in_effect := starting_with.get()) is not None and in_effect.version != version:
+    if (in_effect := starting_with.get()) is not None and in_effect is not defaults_of(version):
         raise RuntimeError("opkit.use_defaults() comes too late in a startup handler; call it at module level")
     place = SourceLocation.of_caller()
     registry_of(registry).add(DefaultsDeclaration(function=None, place=place, options={"version": version}))

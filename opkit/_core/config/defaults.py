@@ -12,9 +12,9 @@ from collections.abc import Iterator
 from typing import Any
 
 
-def _row(undeclared: object, case: str, if_set: str, otherwise: str) -> Any:
-    """Define a default by its value without `use_defaults`, and by its line in `opkit check`."""
-    return dataclasses.field(default=undeclared, metadata={True: f"{case}: {if_set}", False: f"{case}: {otherwise}"})
+def _unsafe(undeclared: object, risk: str) -> Any:
+    """Define a default whose value without `use_defaults` has a risk, which `opkit check` lists."""
+    return dataclasses.field(default=undeclared, metadata={"risk": risk})
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True, slots=True)
@@ -22,35 +22,39 @@ class Defaults:
     """Describe what opkit does where a program has given no setting or argument."""
 
     version: str | None = None
-    runs_if_when_raises: bool = _row(True, "when= raises", "the handler runs", "the run fails, and is retried")
-    adopts_existing: bool = _row(True, "someone else's object", "usually adopted", "AlreadyOwned, unless adopt=True")
+    runs_if_when_raises: bool = _unsafe(True, "when= raises: the handler runs")
+    adopts_existing: bool = _unsafe(True, "someone else's object: usually adopted")
     """Whether an object can become a child without a record that it was one."""
-    records_origin: bool = _row(False, "a child from cluster.apply", "gets opkit/origin", "has only an owner reference")
+    records_origin: bool = False
     """Whether every child gets `opkit/origin`, so that this alone identifies it."""
-    recognizes_clones: bool = _row(False, "a clone's children", "owned by the clone", "not recognized")
+    recognizes_clones: bool = False
     """Whether an owner that is restored into another namespace owns the children that were restored with it."""
-    allows_ineffective_retain: bool = _row(True, "retain in an owned Namespace or CRD", "reported", "rejected")
-    handler_timeout: float | None = _row(None, "handler timeout", "{:g} s", "none")
-    limits_client_requests: bool = _row(False, "injected client timeout", "as for cluster", "the library's own")
-    lists_all_namespaces: bool = _row(True, "cluster.list", "all namespaces", "the object's namespace")
-    imports_without_mark: bool = _row(True, "an unrecorded external ID", "imported", "used, but not deleted")
+    allows_ineffective_retain: bool = _unsafe(True, "retain in an owned Namespace or CRD: the child is still deleted")
+    handler_timeout: float | None = _unsafe(None, "handler timeout: none")
+    limits_client_requests: bool = _unsafe(False, "injected client timeout: the library's own")
+    lists_all_namespaces: bool = _unsafe(True, "cluster.list: all namespaces")
+    imports_without_mark: bool = _unsafe(True, "an unrecorded external ID: imported")
     """Whether an ID that opkit has not recorded gives an object the right to delete its external resource."""
-    requires_complete_lists: bool = _row(False, "an external deletion if a list is forbidden", "waits", "may go ahead")
+    requires_complete_lists: bool = _unsafe(False, "an external deletion if a list is forbidden: may go ahead")
     """Whether even the creator of an external resource must allow for its users in a namespace that it can't list."""
-    limits_collector_wait: bool = _row(True, "a finalizer waits for the garbage collector", "300 s", "until it ends")
-    overwrites_own_client: bool = _row(True, "a list that a handler's own client writes", "patch overwrites it", "kept")
-    annotated_bodies_are_dicts: bool = _row(True, "typed filters and unions", "dicts with attributes", "models")
-    generates_doubtful_crds: bool = _row(True, "a class whose kind may be another project's", "reported", "rejected")
-    search_reads_words: bool = _row(True, "the fault search", "guesses from words", "does not guess")
+    limits_collector_wait: bool = _unsafe(True, "a finalizer waits for the garbage collector: 300 s")
+    overwrites_own_client: bool = _unsafe(True, "a list that a handler's own client writes: patch overwrites it")
+    annotated_bodies_are_dicts: bool = True
+    """Whether a typed filter, or a parameter with a union of classes, gets a dict with attributes."""
+    generates_doubtful_crds: bool = True
+    """Whether a class whose kind may be another project's gets a CRD and a warning, instead of an error."""
+    search_reads_words: bool = True
     """Whether the fault search takes words such as "paused" or "calls" for a test's declarations."""
-    allows_unused_ignore: bool = _row(True, "an unused path in a test's ignore", "reported", "rejected")
-    schema_check_follows_schedules: bool = _row(False, "check_schema follows schedules", "always", "after a finding")
+    allows_unused_ignore: bool = True
+    """Whether a path in a test's `ignore` may match nothing."""
+    schema_check_follows_schedules: bool = False
+    """Whether `check_schema` always waits for scheduled work, and not only after a finding."""
 
-    def describe(self) -> Iterator[str]:
-        """Yield a line for each default."""
-        for field in dataclasses.fields(self)[1:]:
-            value = getattr(self, field.name)
-            yield field.metadata[bool(value)].format(value)
+    def risks(self) -> Iterator[str]:
+        """Yield a line for each default that can lose data or stop the operator's work."""
+        for field in dataclasses.fields(self):
+            if field.metadata and getattr(self, field.name) == field.default:
+                yield field.metadata["risk"]
 
 
 UNDECLARED = Defaults()
@@ -74,12 +78,18 @@ NEWEST = Defaults(
     allows_unused_ignore=False,
     schema_check_follows_schedules=True,
 )
-DECLARABLE = (NEWEST,)
+BY_RELEASE = {"0.4": NEWEST, "0.5": NEWEST}
+"""The newest defaults that each release has had."""
 
 DECLARATION = f'opkit.use_defaults("{NEWEST.version}")'
 
 starting_with: contextvars.ContextVar[Defaults | None] = contextvars.ContextVar("opkit_defaults", default=None)
 """The defaults of the operator whose startup handler is running, which can no longer change."""
+
+
+def defaults_of(version: object) -> Defaults | None:
+    """Return the defaults of a release such as "0.5", or `None` if there is no such release."""
+    return BY_RELEASE.get(version) if isinstance(version, str) else None
 
 
 class DefaultsInEffect:

@@ -45,18 +45,28 @@ def test_another_registry_is_unaffected(registry):
     assert registry.compile().as_dict()["defaults"]["version"] is None
 
 
-@pytest.mark.parametrize("version", ["0.3", "0.4.0", "", 0.4, None, ["0.4"]])
+@pytest.mark.parametrize("version", ["0.3", "9.9", "0.4.0", "", 0.4, None, ["0.4"]])
 def test_an_unknown_version_is_reported_with_the_valid_ones(registry, version):
     opkit.use_defaults(version, registry=registry)
     with pytest.raises(opkit.RegistrationError, match=r'test_use_defaults.py:\d+.* has no version .*valid.*"0.4"'):
         registry.compile()
 
 
-def test_two_versions_are_reported_with_both_places(registry):
-    opkit.use_defaults("0.5", registry=registry)
-    opkit.use_defaults("0.4", registry=registry)
-    with pytest.raises(opkit.RegistrationError, match=r"contradicts '0.5' at .*test_use_defaults.py:\d+"):
-        registry.compile()
+@pytest.mark.old_defaults
+def test_each_release_up_to_this_one_selects_its_newest_defaults(registry):
+    """Files that were written for different releases can share a registry."""
+    for minor in range(4, int(opkit.__version__.split(".")[1]) + 1):
+        opkit.use_defaults(f"0.{minor}", registry=registry)
+        assert registry.compile().as_dict()["defaults"]["version"] == "0.4"
+
+
+def test_a_startup_handler_may_import_a_file_that_declares_the_same_defaults(event_injector, registry):
+    opkit.use_defaults("0.4", registry)
+    opkit.startup(registry=registry)(lambda: opkit.use_defaults("0.5", registry))
+    op = event_injector(registry)
+    op.add("apps", "a")
+    op.settle()
+    assert op.calls()
 
 
 @pytest.mark.old_defaults
@@ -67,11 +77,10 @@ def test_a_declaration_in_a_startup_handler_is_not_ignored(event_injector, regis
 
 
 @pytest.mark.old_defaults
-def test_check_lists_the_defaults(tmp_path):
+def test_check_names_the_declared_defaults_in_one_line(tmp_path):
     path = tmp_path / "handlers.py"
     path.write_text(f"import opkit\n{HANDLER}{LINE}")
     text = CliRunner().invoke(main, ["check", str(path)]).stdout
-    assert "defaults 0.4\n" in text
-    assert "handler timeout: 600 s" in text
+    assert "\n\ndefaults 0.4\n\n" in text
     data = json.loads(CliRunner().invoke(main, ["check", str(path), "--output=json"]).stdout)
     assert data["plan"]["defaults"]["version"] == "0.4"

@@ -92,9 +92,7 @@ def test_plan_prints_as_text(plan):
         defaults not declared; opkit.use_defaults("0.4") is safer
           when= raises: the handler runs
           someone else's object: usually adopted
-          a child from cluster.apply: has only an owner reference
-          a clone's children: not recognized
-          retain in an owned Namespace or CRD: reported
+          retain in an owned Namespace or CRD: the child is still deleted
           handler timeout: none
           injected client timeout: the library's own
           cluster.list: all namespaces
@@ -102,11 +100,6 @@ def test_plan_prints_as_text(plan):
           an external deletion if a list is forbidden: may go ahead
           a finalizer waits for the garbage collector: 300 s
           a list that a handler's own client writes: patch overwrites it
-          typed filters and unions: dicts with attributes
-          a class whose kind may be another project's: reported
-          the fault search: guesses from words
-          an unused path in a test's ignore: reported
-          check_schema follows schedules: after a finding
 
         1 resource, 2 controllers, 1 finalizer, 4 watches (cluster-wide or in each namespace); 3 if watches are shared
     """
