@@ -9,10 +9,11 @@ Start the operator with `opkit run handlers.py`, and test it with `opkit.testing
 underscore are private. Importing this package loads no event loop, API client or server.
 """
 
-from __future__ import annotations
+# Private names, because an editor offers every other one after `opkit.`.
+import __future__ as _future
 
-import importlib
-from typing import TYPE_CHECKING, Any
+import importlib as _importlib
+import typing as _typing
 
 from opkit import filter, schema
 from opkit._aliases import modules as _legacy
@@ -83,7 +84,7 @@ from opkit.errors import (
     Unreachable,
 )
 
-if TYPE_CHECKING:
+if _typing.TYPE_CHECKING:
     from opkit import errors as errors
     from opkit import metrics as metrics
     from opkit import observer as observer
@@ -225,20 +226,29 @@ _ON_DEMAND = {
     "load_manifests": "opkit._files.manifests",
 }
 _SUBMODULES = ("metrics", "observer", "queue", "settings", "shared_queue")
+# Earlier releases had these under their own names, so they stay importable.
+_FORMER_IMPORTS = {
+    "Any": _typing.Any,
+    "TYPE_CHECKING": False,
+    "annotations": _future.annotations,
+    "importlib": _importlib,
+}
 
 _legacy.install()
 
 
-def _import_on_demand(name: str) -> Any:
+def _import_on_demand(name: str) -> _typing.Any:
     if name in _SUBMODULES:
-        return importlib.import_module(f"opkit.{name}")
+        return _importlib.import_module(f"opkit.{name}")
     if name in _ON_DEMAND:
-        return getattr(importlib.import_module(_ON_DEMAND[name]), name)
+        return getattr(_importlib.import_module(_ON_DEMAND[name]), name)
+    if name in _FORMER_IMPORTS:
+        return _FORMER_IMPORTS[name]
     raise AttributeError(f"module 'opkit' has no attribute {name!r}")
 
 
 # Type checkers would accept every misspelled name if they saw it.
-if not TYPE_CHECKING:
+if not _typing.TYPE_CHECKING:
     __getattr__ = _import_on_demand
 
 
