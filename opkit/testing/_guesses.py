@@ -69,16 +69,9 @@ class PlaceholderCrds:
                 for version in sorted(one.versions, key=version_rank, reverse=True):  # the first is stored
                     if not self._is_served(selector := ResourceSelector(one.plural, one.group, version)):
                         self._define(selector, one.group, version)
-        named = named_resources(self._plan)
-        # Plain storage comes last, because a placeholder with the same name hides it.
-        for selector in sorted(named, key=lambda one: bool(_plain_storage(one))):
-            if not self._is_served(selector) or self._may_mean_a_crd(selector, named):
+        for selector in named_resources(self._plan):
+            if not self._is_served(selector):
                 self._define(selector, selector.group or _GROUP, selector.version or "v1")
-
-    def _may_mean_a_crd(self, selector: ResourceSelector, named: list[ResourceSelector]) -> bool:
-        """Return whether a name such as `ipaddresses` selects plain storage, whose API group no handler names."""
-        found = selector.select(self._store.resources())
-        return found == _plain_storage(selector) and not any(one.group and one.select(found) for one in named)
 
     def is_placeholder(self, name: str) -> bool:
         """Return whether the CRD with this name was guessed."""
@@ -155,26 +148,30 @@ class PlaceholderCrds:
         group, version = wanted.group or kind.group, wanted.version or kind.served_versions[0]
         if wanted.group == "" or (group != kind.group and "." not in group):
             return  # a built-in group
+        is_builtin = _plain_storage(group, wanted.name) is not None
         if group != kind.group:
-            is_builtin = bool(_plain_storage(wanted))
             if selector.group is not None or (is_primary and not is_builtin) or self._store.records(kind.preferred):
                 return
             del self._made[kind.key]
             self._store.delete(crds_of(self._store), kind.qualified, None)
-            if self._is_served(wanted):
-                return
         if group != kind.group or (selector.version is None and version not in kind.served_versions):
             self._define(selector, group, version)
-        if wanted.name[0].isupper() and not selector.name[0].isupper():
+        if wanted.name[0].isupper() and not selector.name[0].isupper() and not is_builtin:
             self._store.add_kind_alias((group, kind.plural), wanted.name, rename=not is_primary)
 
     def _is_served(self, selector: ResourceSelector) -> bool:
-        return bool(selector.select(self._store.resources()))
+        """Return whether a name needs no placeholder. Plain storage does, to learn another group or version later."""
+        found = (self._store.kind_at(one.kind_key) for one in selector.select(self._store.resources()))
+        return any(kind is not None and not kind.is_plain_storage for kind in found)
 
     def _define(self, selector: ResourceSelector, group: str, version: str) -> None:
         """Create a placeholder CRD for a resource that the test did not define, or add a version to such a CRD."""
-        plural, kind = _names(selector.name)
+        builtin = _plain_storage(group, selector.name)
+        plural, kind = (builtin.plural, builtin.kind) if builtin else _names(selector.name)
         body = as_placeholder(permissive_crd(plural, kind, group, version))
+        if builtin:
+            body["spec"]["scope"] = "Namespaced" if builtin.namespaced else "Cluster"
+            body["spec"]["names"]["shortNames"] = list(builtin.short_names)
         crds = crds_of(self._store)
         name = body["metadata"]["name"]
         for other in self._store.kinds():
@@ -209,9 +206,9 @@ def _defined_by(write: Callable[[ClusterStore], object]) -> Kind | None:
     return next((kind for kind in scratch.kinds() if kind.has_crd), None)
 
 
-def _plain_storage(selector: ResourceSelector) -> list[Resource]:
-    """Return the built-in resources that a name selects among those that are only stored."""
-    return selector.select(resource for kind in plain_storage_kinds() for resource in kind.resources)
+def _plain_storage(group: str, name: str) -> Kind | None:
+    """Return the built-in kind with this API group and name, if the simulated server only stores it."""
+    return next((kind for kind in plain_storage_kinds() if kind.group == group and name.lower() in kind.names), None)
 
 
 def _resources(kind: Kind) -> list[Resource]:

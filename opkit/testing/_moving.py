@@ -56,8 +56,10 @@ def _fitted(endpoint: Endpoint, record: Record) -> Raw:
     """Return an object with the scope and the defaults of the real CRD."""
     real, body = endpoint.kind, record.body()
     meta = body["metadata"]
-    if not real.namespaced:
-        del meta["namespace"]
+    if real.namespaced:
+        meta.setdefault("namespace", "default")
+    else:
+        meta.pop("namespace", None)
     for entry in meta.get("managedFields") or ():
         entry["apiVersion"] = _api_version(real, entry["apiVersion"])
     unknown: list[str] = []

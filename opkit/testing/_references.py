@@ -118,7 +118,8 @@ class NameResolver:
         """Resolve an object reference. Raises `UnknownResource`, or `TypeError` for an invalid reference."""
         if isinstance(reference, Handle):
             resource = self._as_served(self._guesses.current(reference.resource))
-            return Target(resource, reference.name, reference.namespace if resource.namespaced else None, reference.uid)
+            namespace = (reference.namespace or "default") if resource.namespaced else None  # the scope may be new
+            return Target(resource, reference.name, namespace, reference.uid)
         if isinstance(reference, str) or not isinstance(reference, Sequence) or not 2 <= len(reference) <= 3:
             shown = repr(reference) if isinstance(reference, Sequence | type) else f"a {type(reference).__name__}"
             raise TypeError(

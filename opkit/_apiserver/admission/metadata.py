@@ -77,10 +77,10 @@ def name_causes(kind: Kind, meta: Raw) -> Iterator[Cause]:
     """Yield the validation errors of a new object's `name` and `generateName`."""
     prefix = meta.get("generateName")
     if prefix and kind.key != ("", "replicationcontrollers"):  # of which kube-apiserver checks only the name
-        for problem in names.name_problems(kind, formats.as_prefix(prefix)):
+        for problem in names.name_problems(kind.group, kind.plural, formats.as_prefix(prefix)):
             yield bad_value("metadata.generateName", prefix, problem)
     if name := meta.get("name"):
-        for problem in names.name_problems(kind, name):
+        for problem in names.name_problems(kind.group, kind.plural, name):
             yield bad_value("metadata.name", name, problem)
     else:
         yield required("metadata.name", "name or generateName is required")

@@ -6,8 +6,8 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 
 from opkit._apiserver.errors import Cause, bad_value, required, too_long
-from opkit._apiserver.kinds.kind import Kind
 from opkit._core.api.names import dns_label_problems, domain_problems, key_problems, segment_problems, value_problems
+from opkit._kubemodel.builtin_resources import BUILTIN_RESOURCES
 
 ANNOTATIONS_LIMIT = 256 * 1024
 
@@ -21,17 +21,17 @@ _NAME_FORMATS: Mapping[tuple[str, str], Callable[[str], list[str]]] = {
     ("rbac.authorization.k8s.io", "clusterroles"): segment_problems,
     ("rbac.authorization.k8s.io", "rolebindings"): segment_problems,
     ("rbac.authorization.k8s.io", "roles"): segment_problems,
+    # These include IPv6 addresses, and the APIService "v1.".
+    **{(one.group, one.plural): segment_problems for one in BUILTIN_RESOURCES if one.is_plain_storage},
 }
 """The validators of the resources whose names are not DNS subdomains."""
 
 _STANDARD_FINALIZERS = frozenset({"kubernetes", "orphan", "foregroundDeletion"})
 
 
-def name_problems(kind: Kind, name: str) -> list[str]:
+def name_problems(group: str, plural: str, name: str) -> list[str]:
     """Return the error messages for an invalid object name. The naming rules depend on the resource."""
-    if kind.is_plain_storage:  # such as an IPv6 address, or the APIService "v1."
-        return segment_problems(name)
-    return _NAME_FORMATS.get((kind.group, kind.plural), domain_problems)(name)
+    return _NAME_FORMATS.get((group, plural), domain_problems)(name)
 
 
 def label_causes(labels: Mapping[str, str]) -> Iterator[Cause]:

@@ -31,7 +31,7 @@ def check_names(body: Raw, kinds: Iterable[Kind]) -> NamingResult | None:
     if wanted == accepted:
         return None
     plural, group = wanted["plural"], body["spec"]["group"]
-    others = [kind for kind in kinds if kind.group == group and kind.plural != plural]
+    others = [kind for kind in kinds if kind.group == group and kind.plural != plural and not kind.is_plain_storage]
     resources = {name for kind in others for name in (kind.plural, kind.singular, *kind.short_names)}
     words = {name for kind in others for name in (kind.kind, kind.list_kind or f"{kind.kind}List")}
     result = NamingResult({**accepted, "categories": wanted.get("categories")})

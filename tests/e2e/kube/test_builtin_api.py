@@ -7,6 +7,7 @@ import re
 import click.testing
 import pytest
 
+from opkit._apiserver.kinds.builtin_kinds import builtin_kinds, plain_storage_kinds
 from opkit._cli import main
 from opkit._generate import builtin_api
 from opkit.testing._ports import free_port
@@ -50,6 +51,18 @@ def test_nothing_that_the_server_serves_is_reported_as_missing(admin, tmp_path):
     result = click.testing.CliRunner().invoke(main, ["check", str(tmp_path), "-o", "json"])
     assert (result.exit_code, len(lines) > 200) == (0, True), result.output
     assert json.loads(result.stdout)["notes"] == []
+
+
+@pytest.mark.kube_version("==1.37")
+def test_the_simulated_server_has_each_kind_that_is_stored(admin):
+    stored = {
+        (group, version, one["name"], one["kind"], one["namespaced"])
+        for group, version, one in served(admin)
+        if "watch" in one["verbs"]
+    }
+    kinds = (*builtin_kinds(), *plain_storage_kinds())
+    resources = [one for kind in kinds for one in kind.resources if "watch" in one.verbs]
+    assert {(one.group, one.version, one.plural, one.kind, one.namespaced) for one in resources} == stored
 
 
 @pytest.mark.kube_version("==1.37")

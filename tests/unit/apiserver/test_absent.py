@@ -161,7 +161,8 @@ def rules(cluster):
 def kinds(cluster):
     """
     Built-in kinds that operators rarely write, such as APIService and CSIDriver, accept any fields, like a CRD
-    without a schema. Discovery omits one while a CRD has the same name.
+    without a schema. Use `kubectl apply --server-side`, because they reject strategic merge patches.
+    Discovery omits one while a CRD has the same name.
     """
     assert cluster.create("CSIDriver", "a", "storage.k8s.io/v1", color="red")["color"] == "red"
 

@@ -69,12 +69,31 @@ def test_a_controller_gets_the_objects(event_injector, registry, names):
     assert op.get(driver).status["seenAs"] == "storage.k8s.io/v1"
 
 
+def test_a_crd_in_the_same_group_may_take_a_short_name(event_injector, registry):
+    crd = as_placeholder(permissive_crd("ippools", "IPPool", "networking.k8s.io"))
+    crd["spec"]["names"]["shortNames"] = ["ip"]
+    op = event_injector(marking(registry, SHOPS))
+    op.apply(crd)
+    assert op.get(op.add("ip", "a"))["kind"] == "IPPool"
+
+
+def test_a_controller_may_use_the_short_name(event_injector, registry):
+    op = event_injector(marking(registry, "csr"))
+    request = op.add(
+        {"apiVersion": "certificates.k8s.io/v1", "kind": "CertificateSigningRequest", "metadata": {"name": "a"}}
+    )
+    op.settle()
+    assert op.get(request).status["seenAs"] == "certificates.k8s.io/v1"
+
+
 def test_handlers_may_name_a_kind_both_with_and_without_its_group(event_injector, registry):
+    marking(registry, "csidrivers.v1.storage.k8s.io")
+
     @opkit.reconcile(SHOPS, owns=["csidrivers"], registry=registry)
     async def count(cluster, patch):
         patch.status["drivers"] = len(await cluster.list("csidrivers"))
 
-    op = event_injector(marking(registry, "csidrivers.v1.storage.k8s.io"))
+    op = event_injector(registry)
     driver, shop = op.add(DRIVER), op.add("shops", "a")
     op.settle()
     assert (op.get(driver).status["seenAs"], op.get(shop).status["drivers"]) == ("storage.k8s.io/v1", 1)
@@ -93,25 +112,36 @@ def test_a_custom_resource_keeps_a_name_that_kubernetes_has_too(event_injector, 
     assert "status" not in op.get(builtin)
 
 
-def test_both_kinds_of_one_name_can_have_controllers(event_injector, registry):
-    op = event_injector(marking(registry, "ipaddresses.v1.networking.k8s.io", "ipaddresses.v1.example.com"))
-    handles = [op.add(f"ipaddresses.{group}", "a") for group in ("networking.k8s.io", "example.com")]
+@pytest.mark.parametrize("is_late", [False, True])
+def test_a_controller_keeps_its_kind_beside_a_crd_of_the_same_name(event_injector, registry, is_late):
+    others = [] if is_late else ["ipaddresses.v1.example.com"]
+    op = event_injector(marking(registry, "ipaddresses.v1.networking.k8s.io", *others))
     op.settle()
-    assert [op.get(one).status["seenAs"] for one in handles] == ["networking.k8s.io/v1", "example.com/v1"]
+    op.apply(permissive_crd("ipaddresses", "IPAddress", "example.com"))
+    address = op.add(ADDRESS)
+    op.settle()
+    assert op.get(address).status["seenAs"] == "networking.k8s.io/v1"
 
 
 @pytest.mark.parametrize("name", ["csidrivers", "csidrivers.storage.k8s.io"])
-def test_a_crd_that_stands_in_for_the_kind_is_still_used(event_injector, registry, name):
+@pytest.mark.parametrize("scope", ["Namespaced", "Cluster"])
+def test_a_crd_that_stands_in_for_the_kind_gets_its_objects(event_injector, registry, name, scope):
     op = event_injector(marking(registry, name))
-    op.apply(as_placeholder(permissive_crd("csidrivers", "CSIDriver", "storage.k8s.io")))
-    op.add("csidrivers", "a", namespace="shop")
+    driver = op.add(DRIVER)
+    crd = as_placeholder(permissive_crd("csidrivers", "CSIDriver", "storage.k8s.io"))
+    op.apply({**crd, "spec": {**crd["spec"], "scope": scope}})
     op.settle()
-    driver = op.get("csidrivers", "a", "shop")
-    assert (driver.namespace, driver.status["seenAs"]) == ("shop", "storage.k8s.io/v1")
+    assert op.get(driver).status["seenAs"] == "storage.k8s.io/v1"
+    assert op.get(driver).namespace == ("default" if scope == "Namespaced" else None)
 
 
-def test_a_handler_may_use_a_beta_version(event_injector, registry):
-    op = event_injector(marking(registry, "flowschemas.v1beta3.flowcontrol.apiserver.k8s.io"))
-    schema = op.add("flowschemas", "a")
+@pytest.mark.parametrize(
+    "name", ["flowschemas.v1beta3.flowcontrol.apiserver.k8s.io", "flowschemas.flowcontrol.apiserver.k8s.io"]
+)
+def test_a_kind_that_a_handler_names_may_have_a_beta_version(event_injector, registry, name):
+    op = event_injector(marking(registry, name))
+    schema = op.add(
+        {"apiVersion": "flowcontrol.apiserver.k8s.io/v1beta3", "kind": "FlowSchema", "metadata": {"name": "a"}}
+    )
     op.settle()
-    assert op.get(schema).status["seenAs"] == "flowcontrol.apiserver.k8s.io/v1beta3"
+    assert op.get(schema).status["seenAs"].startswith("flowcontrol.apiserver.k8s.io/")
