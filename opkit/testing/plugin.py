@@ -232,8 +232,12 @@ def event_injector(request: pytest.FixtureRequest) -> Iterator[Callable[..., Fak
     They are closed after the test. If the test fails, their logs of handler calls and writes are printed.
     """
     from opkit.testing._injector import FakeEventInjector
+    from opkit.testing._schema_check import progress
 
-    with _factory(request, request.node.stash.get(_INJECTOR, FakeEventInjector)) as make:
+    injector_class = request.node.stash.get(_INJECTOR, FakeEventInjector)
+    with pytest.MonkeyPatch.context() as patch, _factory(request, injector_class) as make:
+        if capture := request.config.pluginmanager.get_plugin("capturemanager"):
+            patch.setattr(progress, "without_capture", capture.global_and_fixture_disabled)
         yield make
 
 

@@ -30,6 +30,7 @@ from opkit.testing._ignored_paths import describe_unused, report_unused
 from opkit.testing._manifests import Manifests, read_manifests
 from opkit.testing._schema_check.attempts import Attempts, Creation, NewTrial, create, learn_schedule
 from opkit.testing._schema_check.comparisons import summary
+from opkit.testing._schema_check.progress import Progress
 from opkit.testing._schema_check.report import CHECKS, Finding, causes, format_report
 from opkit.testing._schema_check.results import problem_of
 from opkit.testing._schema_check.schedule import Schedule
@@ -83,7 +84,7 @@ def check_schema(replay: Replay, source: Manifests, ignore: Collection[str], all
             nonlocal has_timers
             with replay(variation_seed) as (op, wait):
                 read_state = functools.partial(snapshot, op.store, (*ignore, *_NOT_COMPARED), seen_paths=seen_paths)
-                trial = Trial(op, wait, example, logged, read_state, timing)
+                trial = Trial(op, wait, example, logged, read_state, timing, progress)
                 yield trial
                 has_timers |= trial.has_timers
             clear_type_caches()  # each replay defines the operator's classes again
@@ -94,12 +95,14 @@ def check_schema(replay: Replay, source: Manifests, ignore: Collection[str], all
 
         subject = f"{example['kind']} {example['metadata']['name']}"
         variants, left_out, untried = _choose_variants(example, schema, ignore, limit)
+        progress = Progress(subject, len(variants))
 
         def search(remarks: list[str], follows_schedules: bool) -> Iterator[Finding]:
             attempts, first = _try_example(new_trial, example, subject, has_only_webhooks, follows_schedules)
             twins = _twins(example, schema, first) if "collision" not in allow else ()
             collisions = (finding for twin in twins for finding in attempts.add_second(twin))
-            found = itertools.chain(first.findings, _try_variants(attempts, variants, allow, remarks), collisions)
+            of_variants = _try_variants(attempts, variants, allow, remarks, progress)
+            found = itertools.chain(first.findings, of_variants, collisions)
             return (finding for finding in found if finding.problem.check not in allow)
 
         findings, remarks = _run_search(search, defaults, lambda: has_timers)
@@ -269,13 +272,14 @@ def _choose_variants(
 
 
 def _try_variants(
-    attempts: Attempts, variants: list[Variant], allow: set[str], remarks: list[str]
+    attempts: Attempts, variants: list[Variant], allow: set[str], remarks: list[str], progress: Progress
 ) -> Iterator[Finding]:
     """Try each variant. A finding with a new cause must show again in thorough attempts."""
     findings: list[Finding] = []
     declined: list[Variant] = []
     counting_fields = set()
-    for variant in variants:
+    for index, variant in enumerate(variants):
+        progress.tried = index
         if variant.path in counting_fields and type(variant.value) is int and variant.value > _MAX_CHILDREN:
             remarks.append(f"{variant} was not tried, because that field changes the number of children.")
             continue
@@ -288,6 +292,7 @@ def _try_variants(
             declined.append(variant)
         findings += found
         yield from found
+    progress.tried = len(variants)
     if declined:
         remarks.append(f"Not compared, because the operator declined them or wrote nothing: {summary(declined)}.")
 

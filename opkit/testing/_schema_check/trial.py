@@ -8,6 +8,7 @@ import json
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, NamedTuple
 
+from opkit._apiserver.storage.records import Record
 from opkit._core.api import conditions
 from opkit._core.api.body import Raw
 from opkit._core.api.patches import merged
@@ -16,6 +17,7 @@ from opkit.testing._cluster_state import ACTIVITY_KINDS, Key, State
 from opkit.testing._harness import Harness
 from opkit.testing._intervals import time_for_intervals
 from opkit.testing._references import Handle
+from opkit.testing._schema_check.progress import Progress
 from opkit.testing._schema_check.results import Result, judge
 from opkit.testing._schema_check.schedule import Schedule, Tick, owners_of
 from opkit.testing._schema_check.ticks import next_timer, uids_of, watch_ticks
@@ -64,12 +66,14 @@ class Trial:
         logged: list[BaseException],
         read_state: Callable[[], State],
         timing: Timing,
+        progress: Progress,
     ) -> None:
         self._op = op
         self._wait = wait
         self._example = example
         self._logged = logged
         self._read_state = read_state
+        self._progress = progress
         self._is_thorough = timing.is_thorough
         self._schedule = timing.schedule
         self._run_shapes = set(timing.schedule.run_shapes)
@@ -77,6 +81,7 @@ class Trial:
         """The test's own objects of the example's kind."""
         self._known_failures: set[str] = set()
         self._failing_templates: set[str] = set()
+        self._ready_records: set[Record] = set()
         self.templates: set[str] = set()
         """The Pod templates that have become ready."""
         self.has_timers = False
@@ -114,7 +119,7 @@ class Trial:
     def edit(self, handle: Handle, old: Raw, new: Raw, *, has_failing_pods: bool = False) -> Result | None:
         """Change an object, unless the server rejects that. With `has_failing_pods`, new Pod templates never work."""
         first_call = len(self._op.calls())
-        working = {template for _, template in self._workloads()} if has_failing_pods else None
+        working = {template for _, _, template in self._workloads()} if has_failing_pods else None
         try:
             self._op.modify(handle, _merge_patch(old, new))
         except ApiError:
@@ -221,15 +226,16 @@ class Trial:
         polls = 0
         seen = None
         for _ in range(_MAX_SCHEDULER_STEPS if self._schedule else _MAX_STEPS):
+            self._progress.show_if_due()
             has_acted = self._wait(deadline, not self._is_thorough)
             version = op.store.version
-            for handle, template in self._workloads() if version != seen else ():
+            for handle, record, template in self._workloads() if version != seen else ():
                 if working_templates is not None and template and template not in working_templates:
                     self._failing_templates.add(template)
                 with contextlib.suppress(ValueError, ApiError):  # such as a suspended Job
                     if template not in self._failing_templates:
                         self.templates.add(template)
-                        op.make_ready(handle)
+                        self._make_ready(handle, record)
                     elif handle.resource.kind in ("Deployment", "StatefulSet"):
                         op.modify_status(handle, {"readyReplicas": None, "availableReplicas": None})
             seen = op.store.version
@@ -237,7 +243,16 @@ class Trial:
             if seen == version and (not has_acted or (polls >= _QUICK_POLLS and not self._is_thorough)):
                 return
 
-    def _workloads(self) -> Iterator[tuple[Handle, str]]:
+    def _make_ready(self, handle: Handle, record: Record) -> None:
+        """Make a workload ready, unless this revision is known to be ready."""
+        op = self._op
+        if record not in self._ready_records or op._plan.has_webhooks:  # they also see a write that changes nothing
+            version = op.store.version
+            op.make_ready(handle)
+            if op.store.version == version:
+                self._ready_records.add(record)
+
+    def _workloads(self) -> Iterator[tuple[Handle, Record, str]]:
         """Yield each object that can become ready, and its Pod template as text, unless it is a scheduled run."""
         for kind, record in list(self._op.store.all_records()):
             if (kind.group, kind.kind) in READY:
@@ -245,7 +260,7 @@ class Trial:
                 template = spec if kind.kind == "Pod" else spec.get("template")
                 is_rolled_out = template and kind.kind not in self._schedule.run_paths
                 text = json.dumps([record.name, template], sort_keys=True) if is_rolled_out else ""
-                yield Handle(kind.preferred.resource(), record.name, record.namespace, record.uid), text
+                yield Handle(kind.preferred.resource(), record.name, record.namespace, record.uid), record, text
 
     def _result(
         self, handle: Handle, first_call: int, ticks: Sequence[Tick] = (), immediate_state: State | None = None

@@ -15,6 +15,8 @@ import opkit
 
 from .operators import FLAG, SHOPS, TEXT, choice, config_map, crd, fields, number, service, shop, start
 
+pytest_plugins = ["pytester"]
+
 SCHEMA = fields(title=TEXT, port=number(80, 81), tls=FLAG)
 EXAMPLE = shop(title="Hello", port=80)
 
@@ -122,6 +124,26 @@ def test_allow_leaves_the_other_checks_on(event_injector):
     report = report_of(start(event_injector, fields(tls=FLAG), reconcile), shop(tls=True), allow=["edit"])
     assert "[crash]" in report
     assert "[edit]" not in report
+
+
+def test_only_a_long_check_shows_its_progress_and_despite_output_capture(pytester, monkeypatch, pytestconfig):
+    monkeypatch.delenv("PYTEST_ADDOPTS", raising=False)
+    monkeypatch.setenv("PYTHONPATH", str(pytestconfig.rootpath))
+    pytester.makepyfile(f"""
+        import pytest
+        from {__name__} import EXAMPLE, SCHEMA, correct, start
+
+        @pytest.mark.parametrize(("interval", "limit"), [(0, 2), (float("inf"), 1)])
+        def test_schema(event_injector, monkeypatch, capfd, interval, limit):
+            monkeypatch.setattr("opkit.testing._schema_check.progress._INTERVAL", interval)
+            start(event_injector, SCHEMA, correct).check_schema(EXAMPLE, limit=limit)
+            assert capfd.readouterr() == ("", "")
+    """)
+    result = pytester.runpytest_subprocess("--assert=plain", "-p", "no:asyncio", "-p", "no:hypothesispytest")
+    result.assert_outcomes(passed=2)
+    assert list(dict.fromkeys(result.errlines)) == [
+        f"check_schema has tried {count} of 2 variants of Shop first; lower limit= to try fewer" for count in range(3)
+    ]
 
 
 def test_the_variants_that_the_limit_leaves_out_are_counted(event_injector):
