@@ -94,11 +94,12 @@ def _wheel_tags(files: Iterable[dict[str, Any]]) -> frozenset[tuple[str, str]]:
 
 def _from_poetry(packages: list[dict[str, Any]], declared: dict[str, Any]) -> Iterator[LockedPackage]:
     # Poetry 1.5 to 1.8 record no groups. They take the main dependencies only from their own table.
-    root = [{"name": "", "source": {"virtual": "."}, **_edges_of({"dependencies": declared})}] if declared else []
-    main = _main_names([*root, *({"name": one["name"], "source": {}, **_edges_of(one)} for one in packages)])
+    root = {**_as_in_uv({"name": "", "dependencies": declared}), "source": {"virtual": "."}}
+    main = _main_names([*([root] if declared else []), *map(_as_in_uv, packages)])
     for package in packages:
         source = package.get("source", {})
-        groups = package.get("groups", [package.get("category", "main" if package["name"] in main else "dev")])
+        category = package.get("category", "main" if name_in(package["name"]) in main else "dev")
+        groups = package.get("groups", [category])
         is_main = "main" in groups and not package.get("optional")
         yield LockedPackage(
             name=package["name"],
@@ -110,8 +111,8 @@ def _from_poetry(packages: list[dict[str, Any]], declared: dict[str, Any]) -> It
         )
 
 
-def _edges_of(package: dict[str, Any]) -> dict[str, Any]:
-    """Return the dependencies of a package in poetry.lock, in the format of uv.lock."""
+def _as_in_uv(package: dict[str, Any]) -> dict[str, Any]:
+    """Return the name and the dependencies of a package in poetry.lock, in the format of uv.lock."""
     edges = []
     for name, value in package.get("dependencies", {}).items():
         for constraint in value if isinstance(value, list) else [value]:
@@ -119,6 +120,8 @@ def _edges_of(package: dict[str, Any]) -> dict[str, Any]:
             edges.append({**options, "name": name_in(name), "extra": list(map(name_in, options.get("extras", ())))})
     extras = {name_in(extra): set(map(name_in, names)) for extra, names in package.get("extras", {}).items()}
     return {
+        "name": name_in(package["name"]),
+        "source": {},
         "dependencies": [edge for edge in edges if not edge.get("optional")],
         "optional-dependencies": {extra: [edge for edge in edges if edge["name"] in extras[extra]] for extra in extras},
     }

@@ -279,7 +279,7 @@ LOCK_WITHOUT_GROUPS = """
 name = "click"
 version = "8.1.7"
 [[package]]
-name = "flask"
+name = "Flask"
 version = "3"
 dependencies = {Click = [{version = "<9", python = "<3.12"}, {version = "*", python = ">=3.12"}]}
 [[package]]
