@@ -142,8 +142,8 @@ def _uv(contents: Contents) -> Steps:
     build = [
         _run("pip", "install", "--no-cache-dir", project.uv_requirement),
         "ENV UV_PROJECT_ENVIRONMENT=/venv UV_NO_CACHE=1",
-        "# Unlike pip, uv compiles no bytecode by default, so every start would have to.",
-        "ENV UV_COMPILE_BYTECODE=1",
+        "# Without bytecode, each start compiles the packages. A hash keeps it valid if a builder rounds file times.",
+        "ENV UV_COMPILE_BYTECODE=1 PYC_INVALIDATION_MODE=CHECKED_HASH",
         "# The last stage has only the base image's Python.",
         "ENV UV_PYTHON=/venv/bin/python UV_PYTHON_DOWNLOADS=never",
         f"COPY {PROJECT} {UV_LOCK} {HOME}/",
