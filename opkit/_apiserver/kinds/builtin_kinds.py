@@ -100,6 +100,7 @@ def plain_storage_kinds() -> tuple[Kind, ...]:
             kind=resource.kind,
             versions=(KindVersion(resource.versions[0], frozenset({"status"}), schema, is_storage=True),),
             namespaced=resource.namespaced,
+            singular=resource.kind.lower(),
             short_names=resource.short_names,
             is_builtin=False,
             is_plain_storage=True,
