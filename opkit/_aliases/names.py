@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 MODULES = {
-    # The fixtures of released tests import these three.
+    # The fixtures of released tests import these five.
     "opkit._cli.manifests.installation": "opkit._generate.deployment_options.installation",
+    "opkit._cli.manifests.manifests": "opkit._generate.manifests.manifests",
     "opkit._cli.manifests.opkit_source": "opkit._generate.image.opkit_source",
+    "opkit._cli.manifests.usage": "opkit._generate.rbac.usage",
     "opkit._cli.manifests.wheel": "opkit._generate.image.wheel",
     "opkit._workqueue.backend": "opkit._sharedqueue.backend",  # in pickled queue entries
     "opkit._workqueue.backlog": "opkit._sharedqueue.backend",  # likewise
