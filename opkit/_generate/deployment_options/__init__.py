@@ -1,1 +1,1 @@
-"""Declare the options with which an operator is deployed. `opkit run` imports no other part of `_generate`."""
+"""Declare the options with which an operator is deployed. `opkit run` imports them without the generators."""
