@@ -385,7 +385,7 @@ class ChildSync:
         return stored
 
     async def _prepare_owner(self, outside: Sequence[_Child]) -> None:
-        """Give the owner what deletes its cross-namespace children, in place of what its predecessor had."""
+        """Add the owner's finalizer and anchor, and delete the previous owner's anchor."""
         lifetime = CrossNamespaceChildren(self._parent, self._executor)
         if not all(child.ownership.options.is_retained for child in outside):
             lifetime.note_listed()

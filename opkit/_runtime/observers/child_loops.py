@@ -151,7 +151,7 @@ class ChildLoops:
         if (owner := self._owners.get(uid)) is None:
             return
         child = owner.children.get(_name_in(change.body))
-        # A Pod that has finished its work is news to its pool, as an edit is.
+        # Replacing a finished Pod is not a loop.
         has_finished = _may_be_finished_pod(change.body)
         is_input = has_finished or (child is None and not _is_owned(change.body, uid))
         if is_input and not (owner.rolls_pods and _is_grandchild(change.body, uid)):

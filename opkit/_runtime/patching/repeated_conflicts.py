@@ -110,7 +110,8 @@ class History(NamedTuple):
         duration = max(self.ended - self.started, _SHORTEST_CALL)
         coincidence = earlier.coincidence * duration / (duration + max(self.started - earlier.ended, 0.0))
         streak = streak._replace(coincidence=coincidence, quiet_calls=earlier.quiet_calls + 1)
-        # A handler that has only edited the last call's items would keep their timestamps.
+        # The other writer added {"id": 1, "at": "10:00"} in the last call, and {"id": 1, "at": "10:01"} in this one.
+        # A handler whose list still has "10:00" has edited the first item, and not discarded it.
         varying = values_of(earlier.added) - values_of(edits.added)
         if not earlier.added or set(earlier.added) & set(edits.wanted) or varying & values_of(edits.wanted):
             return streak

@@ -151,8 +151,8 @@ class FollowUps:
         if not self._has_warned:
             self._has_warned = True
             logger.warning(
-                "%s has created a child in %d runs without converging, so its new children trigger no more runs. "
-                "An adoption counts too. "
+                "%s has created or adopted a child in %d runs without converging, "
+                "so its new children trigger no more runs. "
                 "Create only what is missing, or return opkit.success(requeue_after=...) if more steps remain.",
                 report.handler,
                 runs,
