@@ -78,7 +78,7 @@ NEWEST = Defaults(
     allows_unused_ignore=False,
     schema_check_follows_schedules=True,
 )
-BY_RELEASE = {"0.4": NEWEST, "0.5": NEWEST}
+BY_RELEASE = {"0.4": NEWEST, "0.5": NEWEST, "0.6": NEWEST}
 """The newest defaults that each release has had."""
 
 DECLARATION = f'opkit.use_defaults("{NEWEST.version}")'
