@@ -64,6 +64,9 @@ plugins:
             show_source: false
             signature_crossrefs: true
 
+# docs/upgrading.md links to these.
+not_in_nav: /docs/upgrading/from-*.md
+
 nav:
   - Start:
       - Overview: README.md
@@ -148,6 +151,7 @@ nav:
   - Project:
       - CHANGELOG.md
       - docs/upgrading.md
+      - docs/upgrading/old-defaults.md
       - docs/versioning.md
       - docs/performance.md
       - SECURITY.md

@@ -16,7 +16,7 @@ COPIED = ("docs/*.svg", "docs/images/*", "docs/dashboards/*")
 # A search should find the manual first.
 RANKED_LAST = (
     "CHANGELOG.md",
-    "docs/upgrading.md",
+    "docs/upgrading",
     "docs/maintainers/specification.md",
     "docs/reference/legacy-names.md",
 )
@@ -45,7 +45,7 @@ def on_page_markdown(markdown: str, page: Page, files: Files, **_: Any) -> str:
         suffix = next((suffix for suffix in ("/README.md", ".md") if name + suffix in files.src_uris), "")
         return link[0].rstrip("/") + suffix
 
-    if page.file.src_uri in RANKED_LAST:
+    if page.file.src_uri.startswith(RANKED_LAST):
         page.meta["search"] = {"boost": 0.3}
     markdown = PICTURE.sub(r"![\2](\3#only-light)![\2](\1#only-dark)", markdown)
     return LINK.sub(to_page, markdown + _sample_files(page.file))

@@ -5,7 +5,7 @@ import pytest
 from tests.compat import each_release, read_json
 from tests.compat.surface import breaks, snapshot
 
-# Defaults that gave wrong results. docs/upgrading.md explains each.
+# Defaults that gave wrong results. The pages in docs/upgrading explain each.
 CORRECTED = {"settings > settings.watch.cached_first_list: was True, is False"}
 
 
