@@ -16,7 +16,8 @@ RELEASES = Path(__file__).with_name("releases")
 ENVIRONMENT = {key: value for key, value in os.environ.items() if not key.startswith(("OPKIT_", "KUBE"))}
 
 # The files of formats that are newer than a release.
-SINCE_0_5 = {"recreated.json"}
+SINCE_0_6 = {"kind-records.json"}
+SINCE_0_5 = {"recreated.json", *SINCE_0_6}
 SINCE_0_4 = {"shared-cluster.json", *SINCE_0_5}
 SINCE_0_3 = {"retained.json", *SINCE_0_4}
 SINCE_0_2 = {"ownership.json", "external.json", "protected.json", "generated", *SINCE_0_3}
@@ -26,6 +27,7 @@ NOT_RECORDED = {
     "34f949f7": SINCE_0_3,
     "3be14448": SINCE_0_4,
     "745c0c48": SINCE_0_5,
+    "0fb3f0b7": SINCE_0_6,
 }
 
 

@@ -21,12 +21,13 @@ def entry(name, due, *triggers, namespace="shop", returns=0, **fields):
 
 def entries():
     """Return entries that together use every stored field, trigger and priority."""
+    failed = {"attempt": 3, "retry_due": FAR + 600, "failure": 'no "shop" in the zone'}
     return [
         entry("changed", -FAR + 2000, Trigger.MODIFIED, generation=7),
         entry("listed", -FAR + 1000, Trigger.ADDED, listed=True, namespace=None),
         entry("resync", -FAR, Trigger.RESYNC, listed=True),
         entry("delayed", FAR, *Trigger, afresh=True),
-        entry("retrying", FAR, Trigger.RETRY, attempt=3, conflicts=2, retry_due=FAR + 600, overtaken=True, returns=1),
+        entry("retrying", FAR, Trigger.RETRY, **failed, conflicts=2, overtaken=True, returns=1),
         entry("running", -FAR, Trigger.MANUAL),
     ]
 
@@ -59,6 +60,10 @@ async def contents(queue):
     return {f"{one.entry.name}/{one.holder or ''}": describe(one.entry, time.time()) for one in await queue.waiting()}
 
 
+async def failures(queue):
+    return {entry.name: entry.request.failure for entry in await queue.failed_entries(10)}
+
+
 async def fill(url):
     """Store the entries and two claimed ones, of which one has expired. Return what the queue then reports."""
     async with opened(url) as queue:
@@ -67,7 +72,7 @@ async def fill(url):
             await queue.put([entry(name, -FAR, Trigger.ADDED)])
             (hold,) = (await queue.take(RESOURCE, CONTROLLER, 1, holder="old-worker", hold=seconds)).holds
         await queue.put(entries())
-        return {"entries": await contents(queue), "token": hold.token}
+        return {"entries": await contents(queue), "failures": await failures(queue), "token": hold.token}
 
 
 def dump_redis(client):

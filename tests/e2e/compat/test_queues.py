@@ -6,7 +6,7 @@ import pytest
 from opkit.backlog import End
 
 from tests.compat import each_release, read_json
-from tests.compat.queues import CONTROLLER, RESOURCE, contents, entries, fill, opened
+from tests.compat.queues import CONTROLLER, RESOURCE, contents, entries, failures, fill, opened
 from tests.e2e.shared_queue.postgres_server import postgres_server
 from tests.e2e.shared_queue.redis_server import redis_server
 
@@ -26,6 +26,7 @@ async def check(url, stored):
 
         assert await queue.identity()
         assert await contents(queue) == {key: pytest.approx(one, abs=30) for key, one in stored["entries"].items()}
+        assert await failures(queue) == stored.get("failures", {})  # stored since 0.6.0
         assert sorted(await drain()) == ["changed", "listed", "resync"]
         assert [entry.name for entry in await queue.reclaim(lambda _: 0)] == ["abandoned"]
         assert await drain() == ["abandoned"]
