@@ -93,6 +93,7 @@ nav:
       - docs/operations/deploying.md
       - docs/operations/helm.md
       - docs/operations/gitops.md
+      - docs/operations/olm.md
       - docs/operations/connecting.md
       - docs/operations/monitoring.md
       - docs/operations/troubleshooting.md

@@ -59,7 +59,8 @@ def test_a_remote_change_reconciles_the_local_object(tmp_path, stack, credential
         local.post(WEBAPPS, {"apiVersion": "example.com/v1", "kind": "WebApp", "metadata": {"name": name}}).ok()
     share(remote, "shop", "red")
     share(remote, "blog", "white")
-    (program,) = [step for step in steps(ROOT / "docs/guides/recipes.md") if isinstance(step, File)]
+    files = [step for step in steps(ROOT / "docs/guides/recipes.md") if isinstance(step, File)]
+    (program,) = [file for file in files if file.name == "main.py"]
     source = program.text if credentials == "kubeconfig" else with_login_handler(program.text)
     (tmp_path / "main.py").write_text(source)
     variables = {

@@ -1,4 +1,4 @@
-"""Run the recipes of the children guide."""
+"""Run the recipes about children."""
 
 import re
 
@@ -10,7 +10,7 @@ from tests.support.drift_cases import deployment, manifest
 
 from .blocks import run_block
 
-BLOCKS = re.findall(r"^```python\n(.*?)^```$", (ROOT / "docs/guides/children.md").read_text(), re.DOTALL | re.MULTILINE)
+BLOCKS = re.findall(r"^```python\n(.*?)^```$", (ROOT / "docs/guides/recipes.md").read_text(), re.DOTALL | re.MULTILINE)
 CLAIM = ("persistentvolumeclaims", "data-web-0")
 
 
