@@ -16,14 +16,13 @@ from tests.support import ROOT
 from tests.support.client import eventually
 from tests.support.dockerfile import build
 from tests.support.project_layouts import POETRY_CORE
-from tests.support.transcripts import File, sources, steps
+from tests.support.transcripts import File, matches, sources, steps
 
 from .terminal import Terminal
 
 pytestmark = [pytest.mark.full, pytest.mark.exhaustive, pytest.mark.kube_version(">=1.27")]
 
 PAGE = ROOT / "docs/guides/existing-projects.md"
-TENANT = {"apiVersion": "example.com/v1", "kind": "Tenant", "metadata": {"name": "books"}}
 LOST_SCHEMA_TEST = """
 
 async def drop(name):
@@ -91,7 +90,9 @@ def test_a_poetry_project_gets_tests_an_image_and_a_deployment(terminal, tmp_pat
     shutil.rmtree(terminal.directory / "_vendor")  # the other checkout must not depend on this one
     stage = build(checkout, tmp_path / "image")
     eventually(lambda: "tenants" in terminal.check("kubectl api-resources --api-group example.com"))
-    terminal.check(f"echo '{json.dumps(TENANT)}' | kubectl create -f -")
+    terminal.check("kubectl apply -f books.yaml")
     variables = [f"{name}={terminal.variables[name]}" for name in ("KUBECONFIG", "DATABASE_URL")]
     stage.run(["env", *variables, *stage.entrypoint, *stage.command, "--all-namespaces", "--until-idle"])
-    terminal.check("kubectl wait tenant/books --for condition=Ready --timeout 10s")
+    (shown,) = sources(PAGE.read_text(), "text")
+    printed = terminal.check("kubectl get tenants")
+    assert matches(shown, printed), printed
