@@ -55,12 +55,12 @@ def decode_documents(
     *,
     allow_duplicate_keys: bool = False,
     unique_keys: Collection[str] = (),
-    is_kubeconfig: bool = False,
+    completes_last_line: bool = True,
 ) -> list[Any]:
     """Decode and parse the JSON or YAML documents in `data`. Errors name `path`."""
 
     def parse(text: str) -> list[Any]:
-        text = text if is_kubeconfig else with_final_newline(text)
+        text = with_final_newline(text) if completes_last_line else text
         return parse_documents(text, path, allow_duplicate_keys=allow_duplicate_keys, unique_keys=unique_keys)
 
     _check_size(len(data), path)

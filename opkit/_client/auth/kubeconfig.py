@@ -39,7 +39,7 @@ _TYPES: dict[type, str] = {
 def read_fields(path: Path) -> dict[str, Any]:
     """Return the type-checked content of one kubeconfig, without null fields. Raises `CredentialsError`."""
     try:
-        documents = decode_documents(read_bytes(path), path, allow_duplicate_keys=True, is_kubeconfig=True)
+        documents = decode_documents(read_bytes(path), path, allow_duplicate_keys=True, completes_last_line=False)
     except OSError as error:
         raise CredentialsError(f"the kubeconfig {path} can't be read: {error.strerror}") from None
     except FileError as error:

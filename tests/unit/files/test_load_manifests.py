@@ -115,14 +115,27 @@ def test_only_text_is_accepted(value):
         opkit.load_manifests(value)
 
 
-@pytest.mark.parametrize("end", ["", "\n", "\r\n"], ids=repr)
+@pytest.mark.parametrize("end", ["\n", "\r\n", "\n---", "\n# the end"], ids=repr)
 @pytest.mark.parametrize(("style", "value"), [("|", "a\nb\n"), ("|+", "a\nb\n"), (">", "a b\n"), ("|-", "a\nb")])
-def test_a_block_at_the_end_does_not_depend_on_a_final_newline(style, value, end):
+def test_a_block_at_the_end_is_read_as_by_kubectl(style, value, end, caplog):
     (manifest,) = opkit.load_manifests(f"{as_yaml('a')}data:\n  text: {style}\n    a\n    b{end}")
     assert manifest["data"] == {"text": value}
+    assert not caplog.messages
 
 
-def test_a_test_reads_such_a_block_from_a_file(event_injector, tmp_path):
+@pytest.mark.parametrize(
+    ("style", "kind", "warnings"), [("|", "Literal", 1), (">", "Folded", 1), ("|-", "Stripped", 0)]
+)
+def test_a_block_without_a_final_newline_keeps_its_released_value(style, kind, warnings, caplog):
+    """Jinja drops a template's final newline. A new one would change a stored password, or run a Job again."""
+    text = f"apiVersion: example.com/v1\nkind: {kind}\nmetadata: {{name: a}}\npassword: {style}\n  hunter2"
+    for _ in range(2):
+        assert opkit.load_manifests(text)[0]["password"] == "hunter2"
+    assert caplog.text.count(f"a block of a '{kind}' manifest") == warnings
+    assert "hunter2" not in caplog.text
+
+
+def test_a_test_applies_such_a_block_as_kubectl_does(event_injector, tmp_path):
     (tmp_path / "a.yaml").write_text(f"{as_yaml('a')}data:\n  text: |\n    a")
     registry = opkit.Registry()
     opkit.reconcile("configmaps", registry=registry)(lambda: None)
