@@ -138,9 +138,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
             self.handler_calls.pop(task, None)
 
     def begin_process(self, context: contextvars.Context) -> None:
-        """Give new threads to the simulated process that has this context."""
-        self._workers.close()
-        self._workers = Workers()
+        """Prepare for the simulated process that has this context."""
 
     def end_process(self, context: contextvars.Context) -> None:
         """Close the connections and kill the subprocesses of the simulated process that has this context."""

@@ -25,7 +25,7 @@ from typing import Any, TypeVar
 from opkit.testing._callers import calling_line, current_handler, waiting_frame
 from opkit.testing._collectors import current_process
 from opkit.testing._debugger import is_debugging
-from opkit.testing._jobs import Job, call_into, in_handler_thread
+from opkit.testing._jobs import Job, Workers, call_into, in_handler_thread
 from opkit.testing._real_io.futures import (
     Kind,
     Recorded,
@@ -292,7 +292,9 @@ class RealIOLoop(VirtualLoop, asyncio.SelectorEventLoop):
     # The start and the end of a process
 
     def begin_process(self, context: contextvars.Context) -> None:
-        super().begin_process(context)
+        # The old threads may hold connections that the last process has closed.
+        self._workers.close()
+        self._workers = Workers()
         self._pools.process = context[current_process]
 
     def _is_dead(self) -> bool:
