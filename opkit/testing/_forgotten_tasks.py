@@ -11,7 +11,7 @@ import contextlib
 import contextvars
 import gc
 import weakref
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 _is_in_handler = contextvars.ContextVar("opkit_is_in_handler", default=False)
@@ -38,18 +38,15 @@ class HandlerTasks:
         if _is_in_handler.get():
             self._tasks[task] = None
 
-    def report_crashes(self, is_forgotten: Callable[[asyncio.Task[Any]], bool]) -> None:
+    def report_crashes(self) -> None:
         """
-        Pass the unretrieved exceptions of the tasks to their loop's exception handler, and stop tracking all tasks.
+        Make asyncio report the crashed tasks to which nothing refers, and stop tracking all tasks.
 
-        A task to which something still refers may yet be awaited, so it is reported only if it `is_forgotten`.
+        Any other task might have been awaited later, so its crash is not reported.
         """
         if any(map(_has_unretrieved_error, self._tasks)):
             gc.collect()
-        for task in filter(_has_unretrieved_error, list(self._tasks)):
-            error = task.exception()
-            if is_forgotten(task):
-                task.get_loop().call_exception_handler({"message": "never awaited", "exception": error, "future": task})
+        discard_errors(list(self._tasks))
         self._tasks.clear()
 
 

@@ -149,8 +149,6 @@ class Process:
         self._before = asyncio.all_tasks(loop)
         self._context = process_context()
         loop.begin_process(self._context)
-        self._has_finished_work = False
-        """Whether the process was an idle leader when it was asked to stop."""
         self._has_reported_tasks = False
         self._webhook_calls: set[asyncio.Task[Any]] = set()
         self._frozen: tuple[set[asyncio.Task[Any]], Callable[[], None]] | None = None
@@ -321,23 +319,15 @@ class Process:
     def _exception(self) -> BaseException | None:
         return self._task.exception() if self._task.done() and not self._task.cancelled() else None
 
-    def begin_stop(self) -> None:
-        """Ask the operator to stop gracefully, as SIGTERM does."""
-        is_due = self.operator.next_due(ignoring=RESYNCS) is not None
-        has_work = is_due or self._loop.handler_calls or self.kopf_work()
-        self._has_finished_work = self.operator.leads and not has_work
-        self.operator.stop()
-
     def report_forgotten_tasks(self) -> None:
-        """Fail the test if a task has crashed, and no handler of this process would have awaited it."""
+        """Fail the test if a task has crashed, and nothing refers to it any longer."""
         if not self._has_reported_tasks:
             self._has_reported_tasks = True
-            is_finished = self._has_finished_work and self.has_ended
-            self._loop.handler_tasks.report_crashes(lambda task: is_finished and not self._loop.is_library_task(task))
+            self._loop.handler_tasks.report_crashes()
 
     def stop(self) -> None:
         """Stop the operator gracefully, as on SIGTERM, and wait for it."""
-        self.begin_stop()
+        self.operator.stop()
         deadline = self._loop.time() + self.operator.settings.shutdown.grace + _STOPPING
         self._loop.run_now()
         while not self._task.done() and (timer := self._loop.next_timer()) is not None and timer <= deadline:

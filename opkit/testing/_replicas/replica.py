@@ -208,7 +208,7 @@ class Replica:
     def stop(self) -> None:
         """Start a graceful shutdown, as with SIGTERM."""
         self._note("asked to stop")
-        self.process.begin_stop()
+        self.operator.stop()
         self.invalidate_due()
 
     def kill(self) -> None:

@@ -2,7 +2,6 @@
 
 import asyncio
 import gc
-import itertools
 
 import pytest
 
@@ -75,13 +74,8 @@ async def in_the_memo(memo):
     memo.task = asyncio.create_task(crash())
 
 
-@pytest.mark.parametrize(
-    ("handler", "ending"),
-    [
-        *itertools.product([in_a_cycle, in_a_cycle_while_busy, unreferenced], ["close", "stop", "kill"]),
-        (in_the_memo, "close"),
-    ],
-)
+@pytest.mark.parametrize("ending", ["close", "stop", "kill"])
+@pytest.mark.parametrize("handler", [in_a_cycle, in_a_cycle_while_busy, unreferenced])
 @pytest.mark.full(keep=9)  # each case runs the garbage collector
 def test_a_crash_fails_the_test(start, handler, ending):
     op = start(handler)
@@ -108,7 +102,7 @@ def test_a_kill_or_a_standby_excuses_a_task_that_a_handler_would_await(replicas)
 
 def test_a_crash_of_a_startup_handlers_task_fails_the_test(start):
     with pytest.raises(RuntimeFailed, match="the notification is lost"):
-        start(in_the_memo, "startup").close()
+        start(in_a_cycle, "startup").close()
 
 
 async def awaits_it():
@@ -123,8 +117,12 @@ async def looks_in_the_next_run(memo):
     return opkit.success(requeue_after=20)
 
 
+async def looks_after_the_next_change(memo):
+    await looks_in_the_next_run(memo)
+
+
 @pytest.mark.parametrize("kill", [False, True])
-@pytest.mark.parametrize("handler", [awaits_it, looks_in_the_next_run])
+@pytest.mark.parametrize("handler", [looks_after_the_next_change, awaits_it, looks_in_the_next_run])
 @pytest.mark.full(keep=4)
 def test_a_task_that_is_or_may_yet_be_awaited_passes(start, handler, kill):
     op = start(handler)
