@@ -1,5 +1,7 @@
 """Run the examples of a reference and of a finalizer that the first path shows in part."""
 
+import pytest
+
 import opkit
 
 from .blocks import run_block
@@ -16,20 +18,39 @@ def test_a_missing_reference_is_reported_until_it_exists(event_injector):
     assert opkit.is_ready(op.get(shop))
 
 
-def test_an_invalid_object_is_cleaned_up_once_it_is_corrected(event_injector, mocker):
-    drop_dns = mocker.Mock()
-    with opkit.Registry().as_default() as registry:
-        opkit.reconcile("webapps.v1.example.com")(lambda: None)
-        run_block(source_with("remove_record", "handlers.md"), {"opkit": opkit, "drop_dns": drop_dns})
-    op = event_injector(registry)
-    shop = op.add("webapps", "shop", spec={})
-    op.drain()
-    op.delete(shop)
-    op.advance(600)
-    assert op.exists(shop)
-    drop_dns.assert_not_called()
+@pytest.fixture
+def records():
+    return set()
 
-    op.modify(shop, {"spec": {"zone": "example.com"}})
+
+@pytest.fixture
+def op(event_injector, records):
+    dns = {"create_dns": lambda _, zone: records.add(zone), "drop_dns": lambda _, zone: records.discard(zone)}
+    with opkit.Registry().as_default() as registry:
+        run_block(source_with("remove_records", "handlers.md"), {"opkit": opkit, **dns})
+    return event_injector(registry)
+
+
+def test_an_invalid_object_is_cleaned_up(op, records):
+    shop = op.add("webapps", "shop", spec={"zone": "a"})
+    op.settle()
+    op.modify(shop, {"spec": {"zone": None}})
+    op.settle()
+    assert records == {"a"}
+    op.delete(shop)
+    op.settle()
+    assert (op.exists(shop), records) == (False, set())
+
+
+@pytest.mark.parametrize("has_failed", [False, True])
+def test_a_crash_between_two_changes_leaks_no_record(op, records, has_failed):
+    shop = op.add("webapps", "shop", spec={"zone": "a"})
+    op.settle()
+    if has_failed:
+        op.fail("patch", "webapps", "status").once(status=500)
+    op.modify(shop, {"spec": {"zone": "b"}})
     op.drain()
-    assert not op.exists(shop)
-    drop_dns.assert_called_once_with("shop", "example.com")
+    op.modify(shop, {"spec": {"zone": "c"}})
+    op.restart(kill=True)
+    op.settle()
+    assert records == {"c"}
