@@ -81,7 +81,10 @@ def _ends_inside_a_block(data: bytes, documents: list[Any]) -> bool:
     """Return whether a final newline would change the last value in the documents of `data`."""
     if data.endswith(b"\n") or (b"|" not in data and b">" not in data):
         return False
-    return documents != _documents(data, completes_last_line=True)
+    try:
+        return documents != _documents(data, completes_last_line=True)
+    except FileError:  # a tag such as `!!int` does not accept the newline
+        return True
 
 
 @functools.lru_cache(maxsize=100)

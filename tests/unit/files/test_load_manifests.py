@@ -135,6 +135,10 @@ def test_a_block_without_a_final_newline_keeps_its_released_value(style, kind, w
     assert "hunter2" not in caplog.text
 
 
+def test_a_tagged_block_without_a_final_newline_is_accepted():
+    assert opkit.load_manifests(f"{as_yaml('a')}size: !!int |\n  3")[0]["size"] == 3
+
+
 def test_a_test_applies_such_a_block_as_kubectl_does(event_injector, tmp_path):
     (tmp_path / "a.yaml").write_text(f"{as_yaml('a')}data:\n  text: |\n    a")
     registry = opkit.Registry()
