@@ -292,9 +292,10 @@ class RealIOLoop(VirtualLoop, asyncio.SelectorEventLoop):
     # The start and the end of a process
 
     def begin_process(self, context: contextvars.Context) -> None:
-        # The old threads may hold connections that the last process has closed.
-        self._workers.close()
-        self._workers = Workers()
+        # As in a pool, the threads may hold dead connections. Otherwise they keep a fake's thread-local data.
+        if self._has_unclosed_clients:
+            self._workers.close()
+            self._workers = Workers()
         self._pools.process = context[current_process]
 
     def _is_dead(self) -> bool:

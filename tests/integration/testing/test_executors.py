@@ -213,8 +213,8 @@ def test_a_function_that_never_returns_lets_python_exit():
 @pytest.mark.parametrize("kill", [False, True])
 @pytest.mark.parametrize("real_io", [False, True])
 @pytest.mark.parametrize("place", ["handler", "to_thread"])
-def test_a_restart_gives_handlers_new_threads_only_with_real_io(start, place, real_io, kill):
-    """Without it, no connection is closed, and a fake such as `sqlite://` must keep the data of its thread."""
+def test_a_restart_without_connections_keeps_the_handlers_threads(start, place, real_io, kill):
+    """A fake such as SQLAlchemy's `sqlite://` has its data in the thread."""
     local, counts = threading.local(), []
 
     def count():
@@ -228,7 +228,7 @@ def test_a_restart_gives_handlers_new_threads_only_with_real_io(start, place, re
     op.drain()
     op.restart(kill=kill)
     op.drain()
-    assert counts == ([1, 2, 1, 2] if real_io else [1, 2, 3, 4])
+    assert counts == [1, 2, 3, 4]
 
 
 @pytest.mark.parametrize("kill", [False, True])
