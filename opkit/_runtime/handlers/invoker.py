@@ -293,6 +293,11 @@ class Invoker:
             try:
                 # A webhook request may time out while it waits for a thread.
                 return None if is_abandoned else call_in_thread(function, arguments)
+            except Exception:
+                # If the event loop ends just now, asyncio would log this error, which may quote the object.
+                if not is_abandoned:
+                    raise
+                return None
             finally:
                 source.thread = None
 

@@ -4,6 +4,7 @@ import asyncio
 import base64
 import contextlib
 import copy
+import gc
 import json
 import random
 import threading
@@ -230,6 +231,33 @@ def test_hanging_handler_blocks_no_other_and_its_late_error_is_not_logged(regist
                 release.set()
 
     assert asyncio.run(run())["response"]["allowed"]
+    assert SECRET not in caplog.text
+
+
+@pytest.mark.rule("23.9")
+def test_a_late_error_is_not_logged_if_the_event_loop_ends_at_that_moment(registry, caplog):
+    release, threads = threading.Event(), []
+
+    @opkit.validate(*WEBAPPS, name="hangs.example.com")
+    def hang(spec):
+        threads.append(threading.current_thread())
+        release.wait()
+        raise ValueError(spec["password"])
+
+    async def time_out():
+        async with running(registry) as host:
+            await host.wait_until_ready()
+            while not threads:
+                await host.respond("/validate/hangs.example.com", admission(), 0.05)
+
+    with contextlib.closing(asyncio.new_event_loop()) as loop:
+        loop.run_until_complete(time_out())
+        release.set()
+        for thread in threads:
+            thread.join()
+        loop.stop()
+        loop.run_forever()  # one iteration, which stores the result but calls none of its callbacks
+    gc.collect()
     assert SECRET not in caplog.text
 
 
