@@ -14,11 +14,13 @@ _random = random.SystemRandom()
 
 
 def free_port() -> int:
-    """Return a free loopback port. Raises `OSError` if listening is impossible."""
+    """Return a free loopback port. Raises `OSError` if loopback is unavailable."""
     while True:
         port = _random.choice(_PORTS)
         try:
-            with socket.create_server(("127.0.0.1", port)):
+            # Without SO_REUSEADDR, the remaining connections of a server that restarts keep its port taken.
+            with socket.socket() as probe:
+                probe.bind(("127.0.0.1", port))
                 return port
         except OSError as error:
             if error.errno != errno.EADDRINUSE:

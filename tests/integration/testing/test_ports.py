@@ -5,30 +5,39 @@ import socket
 
 import pytest
 
+from opkit.testing import _ports
 from opkit.testing._ports import free_port
 
 
-def refusing(monkeypatch, *numbers):
-    """Make the next bind attempts fail with these error numbers. Return the errors that are yet to be raised."""
-    create, errors = socket.create_server, [OSError(number, "refused") for number in numbers]
-
-    def refuse(address):
-        if errors:
-            raise errors.pop(0)
-        return create(address)
-
-    monkeypatch.setattr(socket, "create_server", refuse)
-    return errors
+@pytest.fixture
+def choose(mocker):
+    """Return a function that sets the ports which `free_port` tries, in order."""
+    return lambda *ports: mocker.patch.object(_ports._random, "choice", side_effect=ports)
 
 
-def test_free_port_skips_ports_in_use(monkeypatch):
-    remaining = refusing(monkeypatch, errno.EADDRINUSE, errno.EADDRINUSE)
-    port = free_port()
-    assert not remaining
-    socket.create_server(("127.0.0.1", port)).close()
+def test_free_port_skips_ports_in_use(choose):
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        other = free_port()
+        choose(server.getsockname()[1], other)
+        assert free_port() == other
+    socket.create_server(("127.0.0.1", other)).close()
 
 
-def test_free_port_raises_if_loopback_is_unavailable(monkeypatch):
-    refusing(monkeypatch, errno.EADDRNOTAVAIL)
+@pytest.mark.parametrize("has_exited", [False, True])
+def test_free_port_leaves_its_port_to_a_server_that_restarts(choose, has_exited):
+    server = socket.create_server(("127.0.0.1", free_port()))
+    address = server.getsockname()
+    with server, socket.create_connection(address) as client, server.accept()[0] as connection:
+        server.close()
+        if has_exited:
+            connection.close()
+            client.close()
+        other = free_port()
+        choose(address[1], other)
+        assert free_port() == other
+
+
+def test_free_port_raises_if_loopback_is_unavailable(mocker):
+    mocker.patch.object(socket.socket, "bind", side_effect=OSError(errno.EADDRNOTAVAIL, "refused"))
     with pytest.raises(OSError, match="refused"):
         free_port()
