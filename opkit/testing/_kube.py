@@ -277,12 +277,12 @@ class KubeServer:
 
 
 # A wrapper that stops the program when its stdin closes, so the program cannot outlive the test process. If "kill" was
-# written first, it kills the program instead.
+# written first, it kills the program instead. A thread that waits in `sys.stdin` would abort the interpreter at exit.
 _WRAPPER = """
-import subprocess, sys, threading
+import os, subprocess, sys, threading
 program = subprocess.Popen(sys.argv[1:], stdin=subprocess.DEVNULL)
 def end():
-    program.kill() if sys.stdin.buffer.read() == b"kill" else program.terminate()
+    program.kill() if os.read(0, 4) == b"kill" else program.terminate()
     try:
         program.wait(10)
     except subprocess.TimeoutExpired:

@@ -79,6 +79,15 @@ def test_exit_during_startup_is_reported_and_cleaned_up(tmp_path):
     assert server.directory == Path()
 
 
+def test_a_startup_failure_ends_with_the_programs_own_message(tmp_path):
+    for name in ("etcd", "kube-apiserver"):
+        (tmp_path / name).write_text("#!/bin/sh\nsleep 0.2\necho 'no space left' >&2\nexit 1\n")
+        (tmp_path / name).chmod(0o755)
+    with pytest.raises(KubeServerError) as raised:
+        KubeServer(tmp_path).start()
+    assert str(raised.value).rstrip().endswith("no space left")
+
+
 def test_a_webhooks_service_is_not_called_at_its_cluster_ip(own_server):
     webhook = {
         "name": "check.example.com",
