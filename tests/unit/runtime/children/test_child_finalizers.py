@@ -108,6 +108,8 @@ def test_a_finalizer_from_an_earlier_run_is_left_out(start):
 
 
 def test_a_finalizer_from_a_typed_owner_is_left_out(registry, event_injector):
+    pytest.importorskip("kubernetes", minversion="37")
+
     @opkit.resource("keys.v1.example.com", registry=registry)
     class Key(opkit.Object):
         spec: dict[str, str]

@@ -88,6 +88,8 @@ def test_an_edited_copy_is_written_back_with_its_undeclared_fields(event_injecto
 
 
 def test_a_model_of_the_kubernetes_client_can_be_copied(event_injector, registry):
+    pytest.importorskip("kubernetes", minversion="37")
+
     @opkit.reconcile(V1ConfigMap, registry=registry)
     def reconcile(config: V1ConfigMap, patch):
         other = copy.deepcopy(config)
