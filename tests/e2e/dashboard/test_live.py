@@ -89,6 +89,44 @@ def test_show_more_survives_a_refresh_and_stops_at_300_rows(page, shop, expect):
     assert "limit=300" in again.value.url
 
 
+def respond_late(page, route, **response):
+    """Send the response of a held request, and wait until the page has processed it."""
+    with page.expect_response(route.request.url):
+        route.fulfill(**response)
+    page.evaluate("fetch('/api/v1/overview').then(answer => answer.text())")
+
+
+def test_a_late_response_does_not_replace_newer_rows(page, shop, expect):
+    row, held = shop.get("objects")["objects"][0], []
+
+    def listing(count):
+        return {"objects": [{**row, "uid": str(number)} for number in range(count)], "next": "there"}
+
+    page.route("**/api/v1/stream**", lambda route: None)  # an event would cause another request
+    page.route("**/api/v1/objects?limit=100", lambda route: route.fulfill(json=listing(2)))
+    page.route("**/api/v1/objects?limit=102", lambda route: route.fulfill(json=listing(4)))
+    page.goto(f"{shop.url}/#/objects")
+    expect(page.locator("tbody tr")).to_have_count(2)
+    page.route("**/api/v1/objects?limit=100", lambda route: held.append(route))
+    page.evaluate("document.dispatchEvent(new Event('visibilitychange'))")
+    page.get_by_role("button", name="Show more").click()
+    expect(page.locator("tbody tr")).to_have_count(4)
+    respond_late(page, held[0], json=listing(2))
+    assert page.locator("tbody tr").count() == 4
+
+
+def test_a_late_404_does_not_replace_an_object_from_the_stream(page, shop, complaints, expect):
+    event, held = f"event: decisions\ndata: {json.dumps(shop.explain(REFUSED))}\n\n", []
+    page.route("**/api/v1/stream**", lambda route: route.fulfill(content_type="text/event-stream", body=event))
+    page.route("**/api/v1/objects/**", lambda route: held.append(route))
+    page.goto(f"{shop.url}/{OBJECT}")
+    expect(page.get_by_role("heading", name=REFUSED)).to_be_visible()
+    respond_late(page, held[0], status=404, json={"message": "not known here"})
+    assert page.get_by_role("heading", name=REFUSED).is_visible()
+    assert all("404 (Not Found)" in complaint for complaint in complaints)
+    complaints.clear()
+
+
 def test_filter_controls_follow_navigation_and_search(page, shop, expect):
     page.goto(f"{shop.url}/#/objects")
     state, name = page.get_by_label("State"), page.get_by_label("Namespace or name")

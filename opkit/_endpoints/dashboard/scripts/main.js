@@ -2,6 +2,9 @@
 
 const view = { page: overviewPage, given: {}, data: null, rejection: null, more: 0, pending: 0, end: () => {}, seen: 0, drawn: 0 };
 
+// Responses can arrive out of order, so each request, event and change of view gets a number, and only a higher one is shown.
+const sequence = { last: 0, shown: 0 };
+
 /** Return the view for the URL fragment: `#/`, `#/objects?state=failing`, `#/object/webapps.example.com/default/shop`. */
 function route() {
   const [path, query] = location.hash.replace(/^#\/?/, "").split("?");
@@ -26,7 +29,8 @@ function plain(part) {
 function go() {
   view.end();
   [view.page, view.given] = route();
-  Object.assign(view, { data: null, rejection: null, more: 0 });
+  view.more = 0;
+  setContent(++sequence.last, null, null);
   // Move the focus now, so that a late response does not interrupt typing.
   document.getElementById("main").focus({ preventScroll: true });
   scrollTo(0, 0);
@@ -36,28 +40,32 @@ function go() {
 
 /** Fetch the current view's data. */
 async function refresh() {
-  const { page, given } = view;
+  const number = ++sequence.last;
   view.seen = Date.now();
   view.pending++;
   try {
-    const data = await page.load(given);
-    if (view.given !== given) return;
-    Object.assign(view, { data, rejection: null });
+    setContent(number, await view.page.load(view.given), null);
   } catch (error) {
     if (!(error instanceof RequestError)) throw error;
-    if (view.given !== given) return;
     // Keep the old data while the operator is unreachable; a notice marks it as stale.
-    if (error.status) Object.assign(view, { data: null, rejection: error });
+    if (error.status) setContent(number, null, error);
   } finally {
     view.pending--;
   }
   draw();
 }
 
+/** Set the view's data and its rejection, unless it has newer ones. */
+function setContent(number, data, rejection) {
+  if (number < sequence.shown) return;
+  sequence.shown = number;
+  Object.assign(view, { data, rejection });
+}
+
 function take(name, event) {
   view.seen = Date.now();
   // An unknown object may have been created in the meantime.
-  if (name === "decisions") Object.assign(view, { data: objectPage.take(event), rejection: null });
+  if (name === "decisions") setContent(++sequence.last, objectPage.take(event), null);
   else {
     takeOverview(event);
     // Do not pile up requests on a slow operator.
