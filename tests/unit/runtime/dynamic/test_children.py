@@ -259,7 +259,11 @@ def test_a_child_does_not_inherit_the_record(registry, event_injector):
 
 
 def test_someone_elses_object_is_not_taken_although_the_cache_omits_it(registry, event_injector):
-    op = event_injector(installer(registry))
+    @opkit.reconcile(BUNDLES, owns="*", registry=registry)
+    async def reconcile(spec, cluster):
+        await cluster.sync(spec["objects"], adopt=False)
+
+    op = event_injector(named(registry))
     op.add({**CONFIG, "data": {"color": "blue"}})
     op.add(*SHOP, spec={"objects": [CONFIG]})
     op.drain()
