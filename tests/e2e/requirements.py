@@ -39,9 +39,13 @@ def assets():
     pytest.fail(reason, pytrace=False)
 
 
-def controller_manager():
-    """Return the path of kube-controller-manager, which the envtest binaries do not include."""
-    return configured_controller_manager() or cached("kubernetes") / "env/bin/kube-controller-manager"
+def controller_manager(server, controllers):
+    """Return the command that runs these controllers of kube-controller-manager for `server`, without a listener."""
+    program = configured_controller_manager() or cached("kubernetes") / "env/bin/kube-controller-manager"
+    options = ["--secure-port=0", "--leader-elect=false", f"--controllers={controllers}"]
+    if int(subprocess.check_output([program, "--version"], text=True).split(".")[1]) < 24:
+        options.append("--port=0")  # otherwise, it listens on a fixed port of all interfaces
+    return [program, f"--kubeconfig={server.kubeconfig}", *options]
 
 
 def helm(name="helm"):

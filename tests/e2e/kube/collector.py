@@ -20,10 +20,7 @@ def server_with_collector(log_folder, *server_options):
         api.post(CRDS, definition("things", "Thing")).ok(201)
         # The garbage collector looks for new kinds only every 30 s.
         eventually(lambda: api.get(f"/apis/{GROUP}/v1").status == 200)
-        options = ["--secure-port=0", "--leader-elect=false", "--controllers=garbagecollector"]
-        if int(subprocess.check_output([controller_manager(), "--version"], text=True).split(".")[1]) < 24:
-            options.append("--port=0")  # otherwise, it listens on a fixed port of all interfaces
-        command = [controller_manager(), f"--kubeconfig={server.kubeconfig}", *options]
+        command = controller_manager(server, "garbagecollector")
         with (log_folder / "log").open("w") as log, subprocess.Popen(command, stdout=log, stderr=log) as collector:
             try:
                 yield server, api

@@ -82,8 +82,7 @@ def test_a_chart_from_a_release_renders_no_new_object(tmp_path, template):
 @pytest.fixture
 def site(kube_assets):
     with KubeServer(options=[ROUTING]) as server:
-        options = ["--secure-port=0", "--leader-elect=false", "--controllers=clusterrole-aggregation"]
-        command = [requirements.controller_manager(), f"--kubeconfig={server.kubeconfig}", *options]
+        command = requirements.controller_manager(server, "clusterrole-aggregation")
         with subprocess.Popen(command, stderr=subprocess.DEVNULL) as manager:
             try:
                 yield Site(server)

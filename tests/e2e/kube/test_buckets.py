@@ -69,8 +69,7 @@ def installed(kube_assets, tmp_path_factory):
         # Before the garbage collector starts, which looks for new kinds only every 30 s. Old servers drop the CEL rule.
         site.kubectl("apply", "--validate=false", "-f", crds)
         site.kubectl("wait", "--for=condition=Established", "-f", crds)
-        options = ["--secure-port=0", "--leader-elect=false", "--controllers=garbagecollector,namespace"]
-        with started(controller_manager(), f"--kubeconfig={server.kubeconfig}", *options, stdout=log, stderr=log):
+        with started(*controller_manager(server, "garbagecollector,namespace"), stdout=log, stderr=log):
             installed = Installed(site, sample, "--leader-election", "single", edit=without_crds)
             # A free Lease saves the initial wait for a possible holder.
             meta = {"name": installed.name, "namespace": installed.namespace}

@@ -101,13 +101,7 @@ def own_server(kube_assets):
 def scenario(own_server, tmp_path):
     site, api = Site(own_server), Api(own_server.url, own_server.token, own_server.certificate)
     site.define("database")  # before the garbage collector starts, which looks for new kinds only every 30 s
-    command = [
-        controller_manager(),
-        f"--kubeconfig={own_server.kubeconfig}",
-        "--secure-port=0",
-        "--leader-elect=false",
-        "--controllers=garbagecollector,statefulset,job,disruption",
-    ]
+    command = controller_manager(own_server, "garbagecollector,statefulset,job,disruption")
     with (
         contextlib.closing(api),
         LaggingProxy(api) as proxy,

@@ -31,10 +31,8 @@ def site(module_kube):
         site.kubectl("apply", "-f", "-", text=crd)
         site.kubectl("wait", "--for=condition=Established", "-f", "-", text=crd)
     command = [
-        requirements.controller_manager(),
-        f"--kubeconfig={module_kube.kubeconfig}",
+        *requirements.controller_manager(module_kube, "serviceaccount-token"),
         f"--service-account-private-key-file={module_kube.directory / 'service-accounts.key'}",
-        *("--controllers=serviceaccount-token", "--leader-elect=false", "--secure-port=0"),
     ]
     with subprocess.Popen(command) as manager:
         yield site
