@@ -7,7 +7,7 @@ import logging
 
 import pytest
 from opentelemetry import trace
-from opentelemetry.sdk.trace import SpanProcessor, sampling
+from opentelemetry.sdk.trace import SynchronousMultiSpanProcessor, sampling
 from opentelemetry.trace import SpanKind, StatusCode
 
 import opkit
@@ -443,9 +443,10 @@ def test_a_broken_sdk_loses_no_run(webapps, monkeypatch, caplog, method):
         await cluster.apply(configmap())
         patch.status["seen"] = spec["n"]
 
-    sampler, processor = sampling.StaticSampler(sampling.Decision.RECORD_AND_SAMPLE), SpanProcessor()
+    sampler, processor = sampling.StaticSampler(sampling.Decision.RECORD_AND_SAMPLE), SynchronousMultiSpanProcessor()
     setattr(sampler if method == "should_sample" else processor, method, fail)
-    Spans(sampler=sampler).install(monkeypatch).provider.add_span_processor(processor)
+    # Newer versions of the SDK catch the errors of a processor that is only added.
+    Spans(sampler=sampler, active_span_processor=processor).install(monkeypatch)
     op = webapps(serve)
     web = op.add("webapps", "shop", spec={"n": 1})
     op.drain()
