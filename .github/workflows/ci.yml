@@ -46,7 +46,7 @@ jobs:
     runs-on: ubuntu-24.04
     # The e2e tier uses Debian 12's packages. Ubuntu has no kubectl 1.20, and its Chromium is a snap.
     container:
-      image: python:3.11-bookworm
+      image: python:3.15-bookworm
       # Tests check that processes have ended, so orphans must be reaped.
       options: --init --shm-size 1g
     timeout-minutes: ${{ matrix.step == 'short' && 45 || 90 }}
@@ -72,8 +72,14 @@ jobs:
 
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           cache: false  # the built programs are cached instead
+
+      - uses: actions/setup-java@v5
+        if: startsWith(matrix.step, 'e2e-') || matrix.step == 'other-cases'
+        with:
+          distribution: temurin
+          java-version: "25"
 
       - uses: mamba-org/setup-micromamba@v2
         with:
@@ -85,7 +91,7 @@ jobs:
         run: |
           packages=(jq postgresql procps redis-server)
           if [[ "$STEP" == e2e-* || "$STEP" == other-cases ]]; then
-            packages+=(chromium fonts-dejavu-core maven openjdk-17-jdk-headless pgbouncer prometheus)
+            packages+=(chromium fonts-dejavu-core maven pgbouncer prometheus)
           fi
           apt-get -q update
           apt-get -qy install --no-install-recommends "${packages[@]}"
@@ -131,7 +137,7 @@ jobs:
 
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version: "3.15"
 
       # The runner has docker, kind, kubectl and helm.
       - name: Test
