@@ -152,7 +152,7 @@ def debian(package: str, installed: Callable[[], str | Path | None]) -> Recipe:
 def go(name: str, source: Path, program: str) -> Recipe:
     """Return the recipe of one of our Go programs."""
     sources = (*source.glob("*.go"), *source.glob("go.*"))
-    return Recipe(name, functools.partial(from_go, source, program), "This needs Go 1.26 or newer.", sources=sources)
+    return Recipe(name, functools.partial(from_go, source, program), "This needs Go 1.27 or newer.", sources=sources)
 
 
 def helm(name: str) -> Recipe:
@@ -195,7 +195,7 @@ RECIPES = {
         debian("chromium", lambda: shutil.which("chromium")),
         go("go", GO_CLIENTS, "clients"),
         go("go-types", GO_TYPES, "types"),
-        Recipe("java", from_maven, "This needs Maven and JDK 17 or newer.", sources=(POM,)),
+        Recipe("java", from_maven, "This needs Maven and JDK 25 or newer.", sources=(POM,)),
     )
 }
 

@@ -1,6 +1,6 @@
 module opkit/builtin-types
 
-go 1.26.0
+go 1.27.0
 
 require (
 	k8s.io/apiextensions-apiserver v0.37.2

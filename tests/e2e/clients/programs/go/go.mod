@@ -1,9 +1,9 @@
 module opkitclients
 
-go 1.26.0
+go 1.27.0
 
 require (
-	helm.sh/helm/v4 v4.3.2
+	helm.sh/helm/v4 v4.3.3
 	k8s.io/api v0.37.2
 	k8s.io/apimachinery v0.37.2
 	k8s.io/client-go v0.37.2
