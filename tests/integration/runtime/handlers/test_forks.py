@@ -55,6 +55,8 @@ def test_exit_if_forked_is_a_no_op_in_the_parent(mocker):
     exit_process.assert_not_called()
 
 
+# A pytest-xdist worker has threads of its own.
+@pytest.mark.filterwarnings("ignore:This process .* is multi-threaded:DeprecationWarning")
 def test_operator_keeps_working_in_a_child_forked_outside_a_handler(webapps):
     seen = []
 

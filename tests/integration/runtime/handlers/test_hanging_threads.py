@@ -122,6 +122,7 @@ def test_a_full_pool_resolves_hosts_and_never_starts_a_cancelled_function(regist
         loop = asyncio.get_running_loop()
         busy = [loop.run_in_executor(None, release.wait, 20) for _ in range(32 + settings.parallel.limit)]
         loop.run_in_executor(None, started.append, "cancelled").cancel()
+        await asyncio.sleep(0)  # asyncio cancels the function in its next iteration, and a fast lookup may not yield
         found = await loop.getaddrinfo("127.0.0.1", 80)
         release.set()
         await asyncio.gather(*busy, asyncio.to_thread(started.append, "awaited"))
