@@ -209,8 +209,11 @@ def release(request, kube, api, namespace, tmp_path):
 
 
 @pytest.mark.smoke
-def test_all_tools_agree_on_each_state(release, registry, running):
-    runpy.run_path(str(release.handlers), {"registry": registry})
+def test_all_tools_agree_on_each_state(release, registry, running, monkeypatch):
+    # A module with a loader, because Python 3.15 warns about tracebacks through the code of `runpy.run_path`.
+    monkeypatch.syspath_prepend(release.handlers.parent)
+    monkeypatch.delitem(sys.modules, "handlers", raising=False)
+    runpy.run_module("handlers", {"registry": registry})
     names = [*HANDLED, "paused", "paused-changed"]
     for name in names:
         release.write(name, "initial")
