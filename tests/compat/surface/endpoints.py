@@ -1,6 +1,5 @@
 """Describe the metrics, HTTP routes and log fields of an operator."""
 
-import contextlib
 import functools
 import json
 import os
@@ -42,6 +41,20 @@ def metrics():
         one.name + "_total" * (one.type == "counter"): {"type": one.type, "labels": list(one._labelnames)}
         for one in Collector(opkit.Operator(registry=registry)).describe()
     }
+
+
+def describe_response(opener, request):
+    """Return the status and the JSON keys of a successful response, or else None."""
+    try:
+        response = opener.open(request, timeout=30)
+    except urllib.error.HTTPError as error:
+        error.close()
+        return None
+    except urllib.error.URLError:
+        return None
+    with response:
+        is_json = response.headers.get_content_type() == "application/json"
+        return {"status": response.status, "keys": sorted(json.load(response)) if is_json else []}
 
 
 @functools.cache
@@ -89,10 +102,8 @@ def running():
                 request = urllib.request.Request(f"http://{address}{path}", method=method)
                 request.add_header("Authorization", f"Bearer {token}")
                 for _ in range(20):
-                    with contextlib.suppress(urllib.error.URLError), opener.open(request, timeout=30) as response:
-                        is_json = response.headers.get_content_type() == "application/json"
-                        keys = sorted(json.load(response)) if is_json else []
-                        routes[f"{method} {path}"] = {"status": response.status, "keys": keys}
+                    if described := describe_response(opener, request):
+                        routes[f"{method} {path}"] = described
                         break
                     time.sleep(0.25)
         finally:

@@ -73,8 +73,14 @@ class Prometheus:
         return self.get("query", query=expression)["result"]
 
     def is_ready(self):
-        with contextlib.suppress(urllib.error.URLError, ConnectionError):
-            return urllib.request.urlopen(f"{self._url}/-/ready", timeout=5).status == 200
+        try:
+            response = urllib.request.urlopen(f"{self._url}/-/ready", timeout=5)
+        except urllib.error.HTTPError as error:
+            response = error
+        except (urllib.error.URLError, ConnectionError):
+            return False
+        with response:
+            return response.status == 200
 
 
 @contextlib.contextmanager

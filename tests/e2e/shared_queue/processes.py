@@ -4,6 +4,7 @@ import contextlib
 import os
 import subprocess
 import sys
+import urllib.error
 import urllib.request
 
 import pytest
@@ -39,6 +40,9 @@ class Process:
         try:
             with urllib.request.urlopen(f"{self._url}/metrics", timeout=30) as response:
                 lines = response.read().decode().splitlines()
+        except urllib.error.HTTPError as error:
+            error.close()
+            return []
         except OSError:
             return []
         return [float(line.split()[-1]) for line in lines if line.startswith((f"{name}{{", f"{name} "))]
