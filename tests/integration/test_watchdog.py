@@ -11,7 +11,7 @@ import pytest
 import opkit
 from opkit import filter
 from opkit._apiserver.cluster import SimulatedCluster
-from opkit._runtime.watchdog import Watchdog
+from opkit._runtime.watchdog import LIMIT, Watchdog
 from opkit.testing import FakeEventInjector
 
 
@@ -61,7 +61,8 @@ def serve(registry, done):
             operator.stop()
             await running
 
-        watched(main)
+        # With a short limit, a pause just before the blocking code would get the only warning.
+        watched(main, limit=LIMIT)
 
 
 @pytest.mark.rule("5.8")
@@ -74,7 +75,7 @@ def test_blocking_handler_is_logged_once_with_its_object_and_line(reports, timeo
     @opkit.reconcile("example.com", "v1", "webapps", timeout=timeout, registry=registry)
     async def stubborn():
         assert reports.first.wait(10)
-        threading.Event().wait(0.1)
+        threading.Event().wait(LIMIT + 0.2)
         done.set()
 
     serve(registry, done)
