@@ -18,8 +18,6 @@ from typing import Any
 import click
 
 from opkit import _kopf_version as kopf_version
-from opkit._aliases.commands import note_ambiguous_namespace, with_legacy_options
-from opkit._aliases.names import COMMANDS
 from opkit._cli.output import WHOLE_PROCESS, echo
 from opkit.errors import StartupError
 
@@ -61,20 +59,19 @@ class _Commands(click.Group):
         return list(_COMMANDS)
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
-        cmd_name = COMMANDS.get(cmd_name, cmd_name)
         if cmd_name not in _COMMANDS:
             return None
         if cmd_name == "run":
             collect_rarely()
         name = cmd_name.replace("-", "_")
         command: click.Command = getattr(importlib.import_module(f"opkit._cli.{name}"), name)
-        return with_legacy_options(command)
+        return command
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
         # click suggests only commands that are already loaded.
-        if args[0] not in {*_COMMANDS, *COMMANDS} and not args[0].startswith("-") and not ctx.resilient_parsing:
+        if args[0] not in _COMMANDS and not args[0].startswith("-") and not ctx.resilient_parsing:
             similar = difflib.get_close_matches(args[0], _COMMANDS, n=1)
             hint = f"Did you mean {similar[0]!r}?" if similar else "Run `opkit --help` to list the commands."
             ctx.fail(f"No such command {args[0]!r}. {hint}")
@@ -83,8 +80,6 @@ class _Commands(click.Group):
                 kopf_version.require_supported()
             except StartupError as error:
                 raise click.ClickException(str(error)) from None
-        if not ctx.resilient_parsing:
-            note_ambiguous_namespace(args[0], args[1:])
         return super().resolve_command(ctx, args)
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:

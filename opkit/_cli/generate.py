@@ -12,7 +12,7 @@ from opkit._cli.output import write_lines
 from opkit._cli.project_options import is_from_project, with_project_defaults
 from opkit._cli.writing.chart import chart_directory, write_chart
 from opkit._cli.writing.generation import Generation, WriteOptions
-from opkit._cli.writing.image import for_image, make_image, review_image
+from opkit._cli.writing.image import make_image, review_image
 from opkit._cli.writing.kustomize import print_manifests, write_manifests
 from opkit._generate.deployment_options.installation import Installation
 from opkit._generate.deployment_options.table import MONITORING, OPTIONS
@@ -20,6 +20,7 @@ from opkit._generate.image.image import BuildContext, Image
 from opkit._generate.image.image_notes import (
     kopf_pin_notes,
     missing_extra_notes,
+    older_opkit_notes,
     outside_dependency_notes,
 )
 from opkit._generate.image.opkit_source import OpkitSource
@@ -97,8 +98,6 @@ def generate(
     target = _target(part, out, form, check=check)
     replaces_dockerfile = force and not check and target is not None and part is Part.ALL
     replaces_dockerfile |= force and part is Part.DOCKERFILE and out != "-"
-    if part is Part.HELM or part.includes(Part.OPERATOR):
-        installation = for_image(installation, source, keeps_dockerfile=not replaces_dockerfile)
     if part.includes(Part.DOCKERFILE):
         write_lines(kopf_pin_notes(source, None if replaces_dockerfile else source.folder / "Dockerfile"))
         write_lines(outside_dependency_notes(source))
@@ -125,6 +124,9 @@ def generate(
         has_failed = write_manifests(generation, target, options, opkit_source)
     if generation.part is Part.ALL and (source.folder / "Dockerfile").is_file():
         review_image(source)
+    if generation.part.includes(Part.OPERATOR):
+        # As comments, because a script may mix this stream with the manifests.
+        write_lines(f"# {note}" for note in older_opkit_notes(source.folder))
     return int(has_failed or (check and bool(generation.undeclared_requests())))
 
 

@@ -20,7 +20,6 @@ from pathlib import Path
 from typing import Any
 
 from opkit import _tracing
-from opkit._aliases.names import LOGGERS
 from opkit._core.safe_text import escape_controls
 from opkit._redaction.records import redact_field, redact_message
 from opkit._redaction.text import redact
@@ -90,7 +89,7 @@ _OPKIT_LOGGERS = (
     "opkit.coordinator", "opkit.discovery", "opkit.events", "opkit.filters", "opkit.finalizers", "opkit.http",
     "opkit.lease", "opkit.metrics", "opkit.objects", "opkit.operator", "opkit.polling", "opkit.run", "opkit.secondary",
     "opkit.shared_queue", "opkit.simulation", "opkit.store", "opkit.testing", "opkit.watchdog", "opkit.watches",
-    "opkit.webhooks", *LOGGERS,
+    "opkit.webhooks",
 )  # fmt: skip
 
 

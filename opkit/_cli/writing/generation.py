@@ -85,7 +85,7 @@ class Generation:
             write_lines(self.leftover_conversions())
         if self.part.includes(Part.OPERATOR):
             write_lines(webhook_notes.notes(self.plan, self.kinds, self.installation))
-            write_lines(f"# {note}" for note in metrics_access.notes(self.installation, self.source.folder))
+            write_lines(f"# {note}" for note in metrics_access.notes(self.installation))
         return manifests
 
     def _owner_reference_notes(self, rules: _Rules) -> Iterable[str]:

@@ -2,39 +2,17 @@
 
 from __future__ import annotations
 
-import dataclasses
 from collections.abc import Sequence
 from pathlib import Path
 
 from opkit._cli.failure import Failure
 from opkit._cli.output import write, write_lines
 from opkit._core.safe_text import escape_line
-from opkit._generate.deployment_options.installation import Installation
 from opkit._generate.image import dockerignore, ignore_rules, python_version
 from opkit._generate.image.image import BuildContext, Image
-from opkit._generate.image.image_notes import (
-    absolute_wheel_notes,
-    file_with_legacy_opkit,
-    leftover_notes,
-    unused_lock_notes,
-)
+from opkit._generate.image.image_notes import absolute_wheel_notes, leftover_notes, unused_lock_notes
 from opkit._generate.image.opkit_source import OpkitSource
 from opkit._generate.manifests import folder
-from opkit._registry.plan.printing import short_path
-from opkit._version import __version__
-
-
-def for_image(installation: Installation, source: BuildContext, *, keeps_dockerfile: bool) -> Installation:
-    """Return the installation with options that the opkit in the project's image accepts."""
-    if (file := file_with_legacy_opkit(source, keeps_dockerfile=keeps_dockerfile)) is None:
-        return installation
-    fix = "replace it with `opkit generate dockerfile --force`" if file.name == "Dockerfile" else "update that file"
-    note = (
-        f"{short_path(str(file))} installs an older opkit than {__version__}, so the Deployment keeps the legacy "
-        f"names of its options; to upgrade the image, {fix} and rebuild"
-    )
-    write_lines([note])
-    return dataclasses.replace(installation, has_legacy_image=True)
 
 
 def refuse_to_replace(paths: Sequence[Path]) -> None:

@@ -62,8 +62,6 @@ class Installation:
     """The issuer of the webhooks' certificate, or `None` if the operator has no webhooks."""
     has_only_webhooks: bool = False
     """Whether the operator watches nothing, so that its replicas need no coordination."""
-    has_legacy_image: bool = False
-    """Whether the image has a release of opkit that accepts only the legacy names of options."""
     options: Mapping[Option, Any] = dataclasses.field(default_factory=dict)
     """The values of the deployment options that have no field."""
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from opkit._aliases.names import OPTIONS, VARIABLES
 from opkit._core.api.body import Raw
 from opkit._generate.deployment_options import table
 from opkit._generate.deployment_options.record import Option
@@ -127,16 +126,15 @@ def _connect_argument(argument: str) -> Iterator[str | Block]:
         yield argument
         return
     option = argument.removeprefix("--").partition("=")[0]
-    option = OPTIONS["run"].get(option, option)
-    names = _variables_of(option)
+    name = _variable_of(option)
     item = next((_plain_argument(record) for record in PLAIN_ARGUMENTS if record.key == option), argument)
     if value := _SET_BY_VALUES.get(option):
-        message = f"extraEnv cannot set {names[0]}, because other objects depend on that option; set {value} instead"
-        yield Block(f"if {_is_in_extra_env(names)}", [Code(f'{{{{- fail "{message}" }}}}')])
+        message = f"extraEnv cannot set {name}, because other objects depend on that option; set {value} instead"
+        yield Block(f"if {_is_in_extra_env([name])}", [Code(f'{{{{- fail "{message}" }}}}')])
         yield Block(EACH_WATCHED, [argument]) if WATCHED in argument else item
     else:
-        overridden_by = _variables_of("watch-namespace") if option == "all-namespaces" else []
-        yield Block(f"if not {_is_in_extra_env([*names, *overridden_by])}", [item])
+        overridden_by = [_variable_of("watch-namespace")] if option == "all-namespaces" else []
+        yield Block(f"if not {_is_in_extra_env([name, *overridden_by])}", [item])
 
 
 def _plain_argument(option: Option) -> Block:
@@ -150,10 +148,9 @@ def _plain_argument(option: Option) -> Block:
     return Block(f"{action} {value}", [Code(f'- {{{{ print "--{option.key}=" . | quote }}}}')])
 
 
-def _variables_of(option: str) -> list[str]:
-    """Return the environment variable of an option of `opkit run`, followed by its legacy names."""
-    name = f"OPKIT_RUN_{option.upper().replace('-', '_')}"
-    return [name, *(legacy for legacy, current in VARIABLES.items() if current == name)]
+def _variable_of(option: str) -> str:
+    """Return the environment variable of an option of `opkit run`."""
+    return f"OPKIT_RUN_{option.upper().replace('-', '_')}"
 
 
 def _is_in_extra_env(names: list[str]) -> str:

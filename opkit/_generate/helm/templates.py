@@ -155,7 +155,6 @@ def _releases(plan: Plan, installation: Installation) -> Iterator[tuple[Case, _R
             options=options,
             webhook_certs=certificates,
             has_only_webhooks=installation.has_only_webhooks,
-            has_legacy_image=installation.has_legacy_image,
         )
         yield tuple(zip(choices, values, strict=True)), release
 

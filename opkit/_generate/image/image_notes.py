@@ -9,7 +9,6 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from opkit import _kopf_version as kopf_version
-from opkit._aliases.commands import names_legacy_release
 from opkit._generate.deployment_options.installation import Certificates, Installation
 from opkit._generate.image.image import BuildContext, uses_kubernetes_models
 from opkit._generate.image.opkit_source import VENDOR
@@ -27,11 +26,13 @@ from opkit._generate.image.requirements import (
 )
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.printing import short_path
+from opkit._version import __version__
 from opkit.errors import OpkitError
 
 _GENERATED = "# Created by opkit generate"
 _KUBERNETES_CLIENT = re.compile(r"(?<![\w./-])kubernetes(?![\w./-])")
 _WEBHOOKS_EXTRA = re.compile(r"\[(?:[\w\s-]+,)*\s*webhooks\s*[,\]]|\bcryptography\b")
+_WHEEL_VERSION = re.compile(r"\bopkit_k8s-(\d[\w.+]*)-")
 
 
 def missing_extra_notes(plan: Plan, source: BuildContext, installation: Installation) -> Iterator[str]:
@@ -57,10 +58,33 @@ def missing_extra_notes(plan: Plan, source: BuildContext, installation: Installa
         )
 
 
-def file_with_legacy_opkit(source: BuildContext, *, keeps_dockerfile: bool) -> Path | None:
-    """Return the project's file that makes its image install a release which rejects the current names of options."""
-    files = [source.folder / "Dockerfile" if keeps_dockerfile else None, dependency_file(source.folder)]
-    return next((one for one in files if one and one.is_file() and names_legacy_release(without_comments(one))), None)
+def older_opkit_notes(folder: Path) -> Iterator[str]:
+    """Yield a line for each file that gives the image an older opkit, which may lack the Deployment's options."""
+    # Imported lazily, because `opkit check` does not need it.
+    from packaging.version import InvalidVersion, Version
+
+    for file, version in dict.fromkeys(_installed_versions(folder)):
+        with contextlib.suppress(InvalidVersion):  # the build reports it
+            if Version(version) < Version(__version__):
+                yield (
+                    f"{short_path(str(file))} installs opkit {version}, which may not start with the options of a "
+                    f"Deployment for opkit {__version__}; upgrade it there, and rebuild the image; for a wheel in "
+                    f"{VENDOR}/, `opkit generate dockerfile --force --out -` writes the new one"
+                )
+
+
+def _installed_versions(folder: Path) -> Iterator[tuple[Path, str]]:
+    """Yield the versions of opkit that the Dockerfile and the dependency file name, each with its file."""
+    project = Project(folder)
+    dockerfile = folder / "Dockerfile"
+    if dockerfile.is_file():
+        yield from ((dockerfile, version) for version in _WHEEL_VERSION.findall(without_comments(dockerfile)))
+    if project.file is None:
+        return
+    if project.locked_opkit is None:
+        yield from ((folder / project.file, version) for version in _WHEEL_VERSION.findall(project.text))
+    elif project.provides_opkit:
+        yield folder / project.file, project.locked_opkit.version
 
 
 def outside_dependency_notes(source: BuildContext) -> Iterator[str]:

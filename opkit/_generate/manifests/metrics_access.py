@@ -2,15 +2,10 @@
 
 from __future__ import annotations
 
-import contextlib
-import zipfile
 from collections.abc import Iterator
-from pathlib import Path
 
 from opkit._core.api.body import Raw
 from opkit._generate.deployment_options.installation import Installation
-from opkit._generate.image.opkit_source import VENDOR
-from opkit._generate.image.requirements import dependency_file, read_optional
 from opkit._generate.manifests.roles import RBAC_API, binding
 
 
@@ -39,7 +34,7 @@ def reader_account(installation: Installation) -> Iterator[Raw]:
     }
 
 
-def notes(installation: Installation, project: Path) -> Iterator[str]:
+def notes(installation: Installation) -> Iterator[str]:
     """Yield a line for each thing that `--metrics-token` needs from the user, or leaves unprotected."""
     if not installation.metrics_token:
         return
@@ -52,21 +47,3 @@ def notes(installation: Installation, project: Path) -> Iterator[str]:
         )
     elif installation.listed_namespaces:
         yield "--metrics-token kubernetes needs ClusterRoles; if you can't create them, use --metrics-token FILE"
-    if installation.has_legacy_image or not all(map(_has_option, _installed_wheels(project))):
-        yield (
-            "an image with the project's previous opkit would not start with --metrics-token; upgrade it, as "
-            "`opkit generate dockerfile --force` does, and rebuild the image before you deploy"
-        )
-
-
-def _installed_wheels(project: Path) -> list[Path]:
-    """Return the vendored wheels of opkit that the Dockerfile or the dependency file names."""
-    text = "".join(read_optional(file) for file in (project / "Dockerfile", dependency_file(project)) if file)
-    return [wheel for wheel in (project / VENDOR).glob("opkit_k8s-*.whl") if wheel.name in text]
-
-
-def _has_option(wheel: Path) -> bool:
-    # A wheel that is built between releases has the version of the last one.
-    with contextlib.suppress(OSError, KeyError, zipfile.BadZipFile), zipfile.ZipFile(wheel) as archive:
-        return b"--metrics-token" in archive.read("opkit/_cli/endpoints.py")
-    return False

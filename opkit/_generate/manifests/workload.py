@@ -10,7 +10,6 @@ import re
 from collections.abc import Iterator
 from typing import Any
 
-from opkit._aliases.commands import in_legacy_form
 from opkit._core.api.body import Raw
 from opkit._core.api.namespace_patterns import matches
 from opkit._core.config.settings import ShutdownSettings
@@ -147,7 +146,7 @@ def _container(installation: Installation) -> Raw:
     return {
         "name": "operator",
         "image": installation.image,
-        "args": [in_legacy_form(one) if installation.has_legacy_image else one for one in _arguments(installation)],
+        "args": list(_arguments(installation)),
         "env": list(_environment(installation)),
         "ports": [
             {"name": "health", "containerPort": HEALTH_PORT},

@@ -7,15 +7,17 @@ import dataclasses
 from collections.abc import Iterator
 from pathlib import Path
 
-from opkit._aliases.commands import in_legacy_form
 from opkit._core.config.settings import LeaderElectionMode
 from opkit._files import reader
 from opkit._generate.deployment_options.installation import Installation
 from opkit._generate.deployment_options.record import Option
-from opkit._generate.deployment_options.table import OPTIONS, USER_ROLES
+from opkit._generate.deployment_options.table import OPTIONS, USER_ROLES, WATCH_NAMESPACE
 from opkit._generate.manifests import user_roles
 from opkit._generate.manifests.manifests import OPERATOR
 from opkit._generate.manifests.webhook_changes import MALFORMED
+
+# The spellings of options in a Deployment that has `--page` for `--ui`. `LeaderElectionMode` reads its mode `scoped`.
+_PAGE_FORMAT = {WATCH_NAMESPACE: "--namespace"}
 
 
 def read_installation(folder: Path, current: Installation) -> Installation | None:
@@ -35,7 +37,7 @@ def read_installation(folder: Path, current: Installation) -> Installation | Non
 
 
 def _value_in(arguments: list[str], option: Option) -> object:
-    names = (f"--{option.key}", in_legacy_form(f"--{option.key}=x").removesuffix("=x"))
+    names = (f"--{option.key}", _PAGE_FORMAT.get(option))
     parts = (argument.partition("=") for argument in arguments)
     return option.parse([text for name, _, text in parts if name in names])
 

@@ -358,7 +358,7 @@ def test_a_tag_replaces_a_pinned_image(helm, tmp_path, pinned):
     ("name", "omitted"),
     [
         ("OPKIT_RUN_LOG_FORMAT", ["--log-format=json"]),
-        ("OPKIT_RUN_PAGE", ["--ui=127.0.0.1:8091"]),
+        ("OPKIT_RUN_UI", ["--ui=127.0.0.1:8091"]),
         ("OPKIT_RUN_WATCH_NAMESPACE", ["--all-namespaces"]),
         ("OPKIT_RUN_LEASE", []),
         ("OPKIT_INSTALLATION", []),

@@ -486,16 +486,25 @@ def test_an_invalid_lease_is_rejected(generate, options):
     assert result.exit_code != 0 and "Bad_" in result.stderr
 
 
-@pytest.mark.parametrize("is_legacy_image", [False, True])
+@pytest.mark.parametrize("is_page_format", [False, True])
 @pytest.mark.parametrize(
     "omitted", ["--watch-namespace a,b", "--operator-namespace ops", "--leader-election sharded", "--image a:1"]
 )
 @pytest.mark.full(keep=2)
-def test_an_option_that_a_regeneration_omits_is_named(generate, write, omitted, is_legacy_image):
-    write({"Dockerfile": "COPY _vendor/opkit_k8s-0.1.0-py3-none-any.whl /"} if is_legacy_image else {})
+def test_an_option_that_a_regeneration_omits_is_named(generate, folder, omitted, is_page_format):
     words = "--out config --watch-namespace a,b --operator-namespace ops --leader-election sharded --image a:1"
     for _ in range(2):
         assert "as before" not in generate(*words.split()).stderr
+    if is_page_format:
+        text = (folder / "config/operator.yaml").read_text()
+        for current, stored in {
+            "--ui=": "--page=",
+            "--watch-namespace=": "--namespace=",
+            "=sharded": "=scoped",
+        }.items():
+            assert current in text
+            text = text.replace(current, stored)
+        (folder / "config/operator.yaml").write_text(text)
     result = generate(*words.replace(omitted, "").split())
     assert result.exit_code == 0 and result.stderr.count("as before") == 1
     assert f"generate again with {omitted}, as before" in result.stderr

@@ -230,6 +230,28 @@ def test_force_writes_the_wheel_that_can_replace_a_locked_one(generate, folder, 
     assert (folder / WHEEL).exists() and (folder / OLD_WHEEL).read_text() == "old"
 
 
+@pytest.mark.parametrize(
+    ("files", "words", "reported"),
+    [
+        ({"Dockerfile": f"COPY {OLD_WHEEL} /app/"}, "--out out", "Dockerfile"),
+        (poetry_lock("opkit-k8s", "0.3.0", IN_PROJECT.replace(WHEEL, OLD_WHEEL)), "operator", "poetry.lock"),
+        ({"Dockerfile": f"COPY {OLD_WHEEL} /app/"}, "--out out --force", None),
+        ({"Dockerfile": f"COPY {OLD_WHEEL} /app/"}, "helm --out out --force", "Dockerfile"),
+        ({"Dockerfile": f"COPY {OLD_WHEEL} /app/"}, "rbac", None),
+        ({"Dockerfile": f"# was {OLD_WHEEL}", OLD_WHEEL: ""}, "--out out", None),
+        ({"Dockerfile": "COPY _vendor/opkit_k8s-99-py3-none-any.whl /app/"}, "operator", None),
+        ({"requirements.txt": f"./{OLD_WHEEL}"}, "--out out --force", "requirements.txt"),
+        (poetry_lock("opkit-k8s", "0.3.0", 'source = {type = "directory", url = "../opkit"}'), "operator", None),
+    ],
+)
+@pytest.mark.full(keep=3)
+def test_an_image_with_an_older_opkit_than_its_deployment_is_reported(write, opkit_command, files, words, reported):
+    write(MODULES | files)
+    result = opkit_command("generate", *words.split())
+    assert result.exit_code == 0, result.output
+    assert re.findall(r"# (\S+) installs opkit \S+, which may not start", result.stderr) == [reported] * bool(reported)
+
+
 def test_the_lock_file_of_a_workspace_is_reported_for_its_member(generate):
     member = {f"shop/{name}": text for name, text in {**MODULES, "pyproject.toml": PROJECT}.items()}
     result = generate({**member, "uv.lock": '[manifest]\nmembers = ["shop"]'}, "shop")

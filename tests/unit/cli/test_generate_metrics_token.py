@@ -1,11 +1,7 @@
 """Test `opkit generate --metrics-token`."""
 
-import zipfile
-
 import pytest
 import yaml
-
-from opkit._generate.image.wheel import build_wheel
 
 REVIEWED = "--metrics-token=kubernetes"
 
@@ -84,12 +80,3 @@ def test_dropping_the_option_is_reported(generate, part):
     assert "serves its metrics without authentication" in notes and REVIEWED in notes
     for leftover in ("secret shop-metrics-reader -n shop-system", "clusterrole shop:metrics-reader"):
         assert (f"kubectl delete {leftover}" in notes) == (part == "all")
-
-
-def test_a_wheel_without_the_option_is_reported(generate, folder):
-    generate("dockerfile")
-    assert "would not start" not in generate(REVIEWED).stderr
-    with zipfile.ZipFile(next(folder.glob("_vendor/*.whl")), "w") as wheel:
-        wheel.writestr("opkit/_cli/endpoints.py", "")
-    (folder / "_vendor/opkit_k8s-99-py3-none-any.whl").write_bytes(build_wheel())  # the Dockerfile does not name it
-    assert "would not start" in generate(REVIEWED).stderr

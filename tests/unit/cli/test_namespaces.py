@@ -18,7 +18,7 @@ def test_a_list_generates_the_same_manifests_as_repeated_options(opkit_command, 
         ("queue --namespace=", "names no namespace"),
         ("explain pods web -n a,b", "is a list"),
         ("lease --lease shop -n a,b", "is a list"),
-        ("backlog -n a,b-*", "'b-*' is a pattern"),
+        ("queue -n a,b-*", "'b-*' is a pattern"),
         ("adopt-from-kopf pods -n a,b-*", "'b-*' is a pattern"),
     ],
 )
