@@ -254,8 +254,7 @@ def _metrics(address: str | None, certificates: str | None, token_from: str | No
 
 def _metrics_certificates(source: str) -> Path | SSLContext:
     """Return the directory that `--metrics-tls` names, or a TLS context with a new certificate."""
-    # Earlier releases took `auto` for a directory.
-    if source != SELF_SIGNED or Path(source, "tls.crt").exists():
+    if source != SELF_SIGNED:
         return Path(source)
     if importlib.util.find_spec("cryptography") is None:
         raise ValueError("--metrics-tls auto needs cryptography: run `pip install cryptography`, or name a directory")

@@ -30,14 +30,10 @@ from opkit._registry.plan.plan import Plan
 
 _FOLDER = "config"
 
-_HANDLER_FILES = ("handlers.py", "__init__.py")
-
 
 def _without_part(context: click.Context, argument: click.Parameter, words: tuple[str, ...]) -> tuple[str, ...]:
     """Return the paths among the arguments, and pass an optional first one, such as `crd`, to the command as `part`."""
-    # Earlier releases took `helm` for a path.
-    has_handlers = words == (Part.HELM,) and any(Path("helm", name).is_file() for name in _HANDLER_FILES)
-    has_part = bool(words) and words[0] in tuple(Part) and not has_handlers
+    has_part = bool(words) and words[0] in tuple(Part)
     context.params["part"] = Part(words[0]) if has_part else Part.ALL
     return with_project_defaults(context, argument, words[1:] if has_part else words)
 

@@ -19,7 +19,7 @@ from opkit._generate.image.install_steps import HOME, Contents, steps_for
 from opkit._generate.image.opkit_source import OpkitSource
 from opkit._generate.image.project_layout import Layout, Project
 from opkit._generate.image.python_version import PythonRequirements
-from opkit._generate.image.requirements import POETRY_LOCK, PROJECT
+from opkit._generate.image.requirements import PROJECT
 from opkit._registry.plan.plan import Plan
 from opkit.errors import OpkitError
 
@@ -89,8 +89,7 @@ class Image:
     def __init__(self, source: BuildContext, plan: Plan, installation: Installation, opkit: OpkitSource | None) -> None:
         """Read the project's dependencies. `opkit` is the `--opkit-source` value, if given. Raises `OpkitError`."""
         project = Project(source.folder)
-        # Earlier releases did not read poetry.lock, and accepted the option beside it.
-        if project.provides_opkit and opkit is not None and project.file != POETRY_LOCK:
+        if project.provides_opkit and opkit is not None:
             raise OpkitError(
                 f"{project.file} already says where to install opkit from; change it there, or omit --opkit-source"
             )

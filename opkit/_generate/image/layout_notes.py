@@ -228,9 +228,7 @@ def _missing_extras(contents: Contents) -> Iterator[str]:
     locked = {package.name for package in project.locked if package.is_main}
     for needed, extras in opkit_requirements(contents.extras):
         name = name_in(needed.name)
-        # The locked release's `metrics` extra may not have cryptography, which only --metrics-token needs.
-        is_needed = extras and (name, extras) != ("cryptography", ["metrics"])
-        if project.locked and is_needed and name not in locked:
+        if project.locked and extras and name not in locked:
             yield (
                 f"{project.file} lacks {name}, which the operator needs; add the extra `{extras[0]}` where {PROJECT} "
                 "names opkit, and lock again"

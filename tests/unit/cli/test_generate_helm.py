@@ -217,9 +217,10 @@ def test_named_templates_follow_the_name_in_the_users_chart_file(generate, write
     assert 'define "mine.fullname"' in (folder / "chart/templates/_helpers.tpl").read_text()
 
 
-def test_handlers_in_a_directory_called_helm_are_still_found(opkit_command, write):
+def test_handlers_in_a_directory_called_helm_need_a_path(opkit_command, write):
     write(helm__handlers=HANDLERS)
-    assert "kind: Deployment" in opkit_command("generate", "helm").stdout
+    assert "kind: Deployment" in opkit_command("generate", "./helm").stdout
+    assert opkit_command("generate", "helm").exit_code == 2
     assert "wrote chart/Chart.yaml" in opkit_command("generate", "helm", "helm", "--out", "chart").stdout
 
 

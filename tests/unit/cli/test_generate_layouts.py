@@ -181,6 +181,12 @@ def test_a_dockerfile_from_before_the_wheel_was_locked_is_reported(generate):
     assert "runs Poetry" not in generate({**outside, "Dockerfile": earlier}).stderr
 
 
+def test_another_source_than_the_one_in_poetry_lock_is_rejected(write, opkit_command):
+    write(MODULES | poetry_lock("opkit-k8s", rest=IN_PROJECT))
+    result = opkit_command("generate", "dockerfile", "--opkit-source=git+https://example.com/opkit.git")
+    assert result.exit_code == 1 and "poetry.lock already says where to install opkit from" in result.stderr
+
+
 def test_an_absolute_path_to_the_vendored_wheel_is_reported(generate):
     assert "absolute path" not in generate({"pyproject.toml": PROJECT}).stderr
     project = PROJECT.replace("Some_Client>=1", f"opkit-k8s @ {Path(WHEEL).resolve().as_uri()}")

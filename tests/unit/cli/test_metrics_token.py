@@ -128,6 +128,7 @@ def test_unusable_options_are_rejected(monkeypatch, options, message):
         listeners(*options)
 
 
-def test_a_certificate_directory_may_be_called_auto(write):
+def test_a_certificate_directory_called_auto_needs_a_path(write):
     write({"auto/tls.crt": ""})
-    assert listeners("--metrics=:0", "--metrics-tls=auto")[0].certificates == Path("auto")
+    assert listeners("--metrics=:0", "--metrics-tls=./auto")[0].certificates == Path("auto")
+    assert not isinstance(listeners("--metrics=:0", "--metrics-tls=auto")[0].certificates, Path)
