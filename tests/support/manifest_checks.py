@@ -91,7 +91,7 @@ class Scene:
         return self.stored(child)
 
     def write_with_nulls(self, child):
-        """Sync a child as release 0.2.0 does."""
+        """Sync a child without omitting its nulls, which gives it the stored format that has them."""
         with mock.patch("opkit._runtime.apply.sender.may_have_null", return_value=False):
             return self.write(child)
 

@@ -44,7 +44,7 @@ _HOLDS_OBJECTS = re.compile(r"""^kind:\s*["']?(CustomResourceDefinition|Namespac
 _HAS_BUDGET = re.compile(r"""^kind:\s*["']?PodDisruptionBudget\b""", re.MULTILINE)
 _USER_ROLE = re.compile(r"\$roleName \}\}:([-.\w]+)")
 
-# The sections of the values, with their templates, that a chart from an earlier release may have from its user.
+# The sections of the values, with their templates, that the user may have added to a chart which lacked them.
 _OPTIONAL = {"userRoles": f"{_TEMPLATES}/{USER_ROLES}", "networkPolicy": f"{_TEMPLATES}/{NETWORK_POLICY}"}
 
 

@@ -120,7 +120,7 @@ def _with_template(previous: str) -> str:
     """Return a .dockerignore without its header, and with the generated patterns that it lacks."""
     text = _with_current_comments(previous)
     if _KEEP not in text:
-        # Earlier releases wrote only the patterns for local files.
+        # In the format without that line, the only generated patterns are those for local files.
         return _TEMPLATE + text.removeprefix(_LOCAL_FILES.partition("\n")[2])
     present = text.splitlines(keepends=True)
     patterns = (line for line in _TEMPLATE.splitlines(keepends=True) if not line.startswith(("#", "!")))

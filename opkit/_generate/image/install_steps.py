@@ -224,7 +224,7 @@ def _add_to_locked(contents: Contents, installer: Sequence[str], local: Sequence
 
 
 def _replaced_packages(contents: Contents) -> list[str]:
-    """Return the locked packages that opkit can't use. Earlier releases built such projects, so that must not fail."""
+    """Return the locked packages that the image upgrades, because opkit can't use their versions."""
     return sorted(conflicts(contents.project.locked, contents.extras)) if contents.opkit else []
 
 

@@ -19,8 +19,8 @@ POETRY_LOCK = "poetry.lock"
 PROJECT = "pyproject.toml"
 SETUP = "setup.py"
 
-# The first one that exists is used. For earlier releases, a Poetry project had to export a requirements.txt, which may
-# have more groups or packages than Poetry would install.
+# The first one that exists is used. A requirements.txt that was exported from poetry.lock may have more groups or
+# packages than Poetry would install.
 _DEPENDENCY_FILES = (UV_LOCK, REQUIREMENTS, POETRY_LOCK, PROJECT, SETUP)
 
 _LINUX = {"sys_platform": "linux", "platform_system": "Linux", "os_name": "posix"}

@@ -1,4 +1,4 @@
-"""Test generating over the CRD that release 0.2.0 wrote for a spec with models of the `kubernetes` client."""
+"""Test generating over a CRD without value checks, for a spec with models of the `kubernetes` client."""
 
 from pathlib import Path
 
