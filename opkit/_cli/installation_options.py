@@ -30,7 +30,6 @@ from opkit._generate.image.image import BuildContext
 from opkit._generate.image.opkit_source import OpkitSource
 from opkit._generate.kinds import Kinds, kinds_in_files
 from opkit._registry.loader.source_files import default_handlers_file
-from opkit._registry.plan.crd_ownership import unreconciled_crds
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.resource_names import singular_of
 from opkit._registry.registry import Registry
@@ -211,7 +210,7 @@ def known_kinds(
     """
     Return a lookup of the resources that are built in, declared as classes, in `crds`, or beside the handlers.
 
-    `report` gets the warnings about classes whose kinds may be another project's. Raises `RegistrationError`.
+    `report` gets the warnings about classes with another kind than their CRDs. Raises `RegistrationError`.
     """
     files = [*(handler.file for handler in plan.handlers()), *(handler.file for handler in plan.kopf_handlers)]
     own = (Path(file).absolute().parent for file in files)
@@ -223,7 +222,7 @@ def known_kinds(
         raise UsageFailure(f"--crds {error}") from error
     chosen = list(distinct_crds(named, warn))
     nearby = list(find_crds(folders, warn))
-    for warning in (*unreconciled_crds(plan), *check_supplied_crds(plan, [*named, *nearby])):
+    for warning in check_supplied_crds(plan, [*named, *nearby]):
         report(str(with_relative_paths(warning)))
     return Kinds(plan.definitions, kinds_in_files([*chosen, *nearby], warn), plan.placeholder_crds)
 

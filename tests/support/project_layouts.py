@@ -10,7 +10,7 @@ from opkit._generate.image.wheel import build_wheel, wheel_name
 OLD = "8.2.3"
 WHEEL = f"_vendor/{wheel_name()}"
 
-HANDLERS = 'import opkit\n{}\nopkit.use_defaults("0.4")\n@opkit.reconcile("configmaps")\ndef reconcile(): ...\n'
+HANDLERS = 'import opkit\n{}\n@opkit.reconcile("configmaps")\ndef reconcile(): ...\n'
 MODULES = {"handlers.py": HANDLERS.format("import models"), "models.py": ""}
 FLAT = {"shop/__init__.py": "", "shop/models.py": "", "shop/handlers.py": HANDLERS.format("from . import models")}
 SRC = {f"src/{name}": text for name, text in FLAT.items()}

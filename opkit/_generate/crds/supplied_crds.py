@@ -16,17 +16,16 @@ from opkit.errors import Problem, RegistrationError
 
 def check_supplied_crds(plan: Plan, supplied: Iterable[tuple[Path, Raw]]) -> list[Problem]:
     """
-    Return a warning for each class that one of these CRDs contradicts. Each CRD is given with its file.
+    Return a warning for each class with another kind than its CRD. Each CRD is given with its file.
 
-    Raises `RegistrationError` instead for a class that needs `crd=`, if the operator's defaults require that.
+    Raises `RegistrationError` for a class that needs `crd=`, because one of the CRDs contradicts it.
     """
     if not plan.classes:
         return []
     complete = [(file, crd) for file, crd in supplied if is_complete(crd)]
-    problems = list(_contradicted_classes(plan, complete))
-    if problems and not plan.defaults.generates_doubtful_crds:
+    if problems := list(_contradicted_classes(plan, complete)):
         raise RegistrationError(problems)
-    return [*problems, *_misnamed_classes(plan, complete)]
+    return list(_misnamed_classes(plan, complete))
 
 
 def _contradicted_classes(plan: Plan, supplied: Sequence[tuple[Path, Raw]]) -> Iterator[Problem]:

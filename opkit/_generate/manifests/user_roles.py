@@ -9,7 +9,6 @@ from opkit._files.crd_files import is_v1
 from opkit._generate.deployment_options.installation import Installation
 from opkit._generate.deployment_options.table import AGGREGATE_ROLES, OWN_CRD, USER_ROLES
 from opkit._generate.kinds import Kinds, RbacKind
-from opkit._registry.plan.crd_ownership import doubtful_crds
 from opkit._registry.plan.plan import Plan
 
 AGGREGATE_TO = "rbac.authorization.k8s.io/aggregate-to-"
@@ -69,7 +68,6 @@ def notes(plan: Plan, installation: Installation, kinds: Kinds) -> Iterator[str]
 def _own_kinds(plan: Plan, installation: Installation, kinds: Kinds) -> list[RbacKind]:
     """Return the kinds whose CRDs are generated or in `--own-crd`. A CRD file alone may be a copy for tests."""
     names = {crd["metadata"]["name"] for crd in plan.definitions}
-    names -= {crd["metadata"]["name"] for crd, _ in doubtful_crds(plan)}
     names |= set(installation.value(OWN_CRD) or ())
     names -= {crd["metadata"]["name"] for crd in plan.placeholder_crds}
     return sorted((kind for kind in kinds.custom if str(kind) in names and _served_versions(kind)), key=str)

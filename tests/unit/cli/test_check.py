@@ -262,8 +262,7 @@ def test_other_commands_report_an_undecorated_class(write, opkit_command, comman
 
 
 @pytest.mark.parametrize("declaration", ["filter.add(*WEBAPPS)(handler)", "validate('pods', when=handler)(web)"])
-@pytest.mark.old_defaults
-def test_filter_that_expects_an_undecorated_class_gets_a_warning(write, opkit_command, caplog, declaration):
+def test_filter_that_expects_an_undecorated_class_is_a_problem(write, opkit_command, declaration):
     write(handlers=UNDECORATED % ("Bare | None", declaration))
-    assert opkit_command("check").exit_code == 0
-    assert "annotated with Bare, but Bare is not a resource class" in caplog.text
+    result = opkit_command("check")
+    assert (result.exit_code, "annotated with Bare" in result.stdout) == (1, True)

@@ -10,19 +10,16 @@ import yaml
 import opkit
 from opkit._generate.manifests.manifests import MARK
 from opkit.testing._crds import permissive_crd
-from tests.support.defaults import old_defaults
 
 pytestmark = pytest.mark.rule("18.11")
 
 NAME = "certificates.example.org"
 THEIRS = yaml.safe_dump(permissive_crd("certificates", "Certificate", "example.org"))
-DEFAULTS = 'opkit.use_defaults("0.4")'
 
 
-def handlers(options="", primary="Certificate", defaults=""):
+def handlers(options="", primary="Certificate"):
     return f"""
 import opkit, pydantic
-{defaults}
 
 class Spec(pydantic.BaseModel):
     secretName: str
@@ -44,28 +41,24 @@ EVIDENCE = pytest.mark.parametrize(
 
 @EVIDENCE
 @pytest.mark.parametrize("command", ["check", "generate"])
-@pytest.mark.parametrize("defaults", [old_defaults(""), DEFAULTS])
-def test_a_command_asks_for_the_option(write, opkit_command, primary, files, command, defaults):
-    write(files, handlers=handlers("", primary, defaults))
+def test_a_command_asks_for_the_option(write, opkit_command, primary, files, command):
+    write(files, handlers=handlers("", primary))
     result = opkit_command(command)
     assert "crd=False" in result.output
-    assert result.exit_code == bool(defaults)
+    assert result.exit_code == 1
 
 
 @EVIDENCE
-@pytest.mark.old_defaults
-def test_a_test_asks_for_the_option(write, folder, event_injector, caplog, primary, files):
-    write(files, lenient=handlers("", primary), strict=handlers("", primary, DEFAULTS))
-    event_injector(folder / "lenient.py").drain()
-    assert caplog.text.count("crd=False") == 1
+def test_a_test_asks_for_the_option(write, folder, event_injector, primary, files):
+    write(files, handlers=handlers("", primary))
     with pytest.raises(opkit.RegistrationError, match="crd=False"):
-        event_injector(folder / "strict.py")
+        event_injector(folder / "handlers.py")
 
 
 @EVIDENCE
 @pytest.mark.parametrize("crd", [True, False])
 def test_the_option_decides(write, opkit_command, primary, files, crd):
-    write(files, handlers=handlers(f"crd={crd}", primary, DEFAULTS))
+    write(files, handlers=handlers(f"crd={crd}", primary))
     result = opkit_command("generate")
     assert result.exit_code == 0
     assert "crd=" not in result.output
@@ -74,17 +67,16 @@ def test_the_option_decides(write, opkit_command, primary, files, crd):
 
 
 def test_an_outdated_generated_crd_is_no_evidence(write, opkit_command):
-    write(handlers=handlers(defaults=DEFAULTS))
+    write(handlers=handlers())
     printed = opkit_command("generate", "crd").stdout
     write({"printed.yaml": printed.replace("secretName", "older"), "written.yaml": MARK + THEIRS})
     result = opkit_command("check")
     assert (result.exit_code, result.stderr) == (0, "")
 
 
-@pytest.mark.old_defaults
 def test_a_generated_crd_does_not_hide_the_real_one(write, opkit_command):
     write({"a/b/1.yaml": MARK + THEIRS, "a/b/2.yaml": THEIRS}, handlers=handlers())
-    assert "2.yaml, which opkit did not generate" in opkit_command("check", "--crds", "a").stderr
+    assert "2.yaml, which opkit did not generate" in opkit_command("check", "--crds", "a").stdout
 
 
 def test_rbac_follows_the_scope_of_the_class(write, opkit_command):

@@ -3,8 +3,6 @@
 import pytest
 import yaml
 
-from tests.support.defaults import old_defaults
-
 HANDLERS = """
 import opkit
 from pydantic import BaseModel
@@ -33,12 +31,6 @@ def thing(): ...
 
 @opkit.validate(Shop)
 def check(): ...
-"""
-
-DOUBTFUL = """
-@opkit.resource("other.example", "v1", "doubts")
-class Doubt(opkit.Object):
-    spec: Size
 """
 
 STATUS = {"status": {}}
@@ -99,9 +91,7 @@ def test_an_existing_project_gets_neither_roles_nor_a_policy(generate):
     assert "NetworkPolicy" not in text
 
 
-@pytest.mark.parametrize("more", ["", old_defaults(DOUBTFUL)], ids=["plain", "with a doubtful kind"])
-def test_only_own_kinds_get_roles(generate, write, more):
-    write(handlers=HANDLERS + more)
+def test_only_own_kinds_get_roles(generate):
     result = generate("rbac", "--user-roles=auto", "--own-crd=foreigns.example.com,configmaps")
     assert set(roles(result.stdout)) == {"shops-viewer", "shops-editor", "plans-viewer", "plans-editor"}
     assert result.stderr.count("gets no user roles") == 2

@@ -4,9 +4,6 @@ from typing import Any
 
 import opkit
 
-# Selects defaults that are safe in a cluster that others use.
-opkit.use_defaults("0.4")
-
 RESOURCE = "shops.v1.example.com"
 
 

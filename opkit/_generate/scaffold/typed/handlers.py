@@ -6,9 +6,6 @@ import opkit
 
 from models import Shop, ShopSpec, ShopStatus
 
-# Selects defaults that are safe in a cluster that others use.
-opkit.use_defaults("0.4")
-
 
 @opkit.startup()
 def configure(settings: opkit.Settings) -> None:
