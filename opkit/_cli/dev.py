@@ -21,11 +21,13 @@ from typing import Any
 import click
 
 from opkit._cli.connection_options import chosen_cluster, embedded_environment
+from opkit._cli.dev_options import DEV_OPTIONS
 from opkit._cli.failure import report_errors
 from opkit._cli.kopf_variables import KopfVariables
 from opkit._cli.output import echo
 from opkit._cli.reload.reloader import Reloader
 from opkit._cli.run import run
+from opkit._cli.run_variables import reject_unknown_variables
 from opkit._endpoints.server.address import LOOPBACK, Address, parse_address
 from opkit._generate.manifests.workload import UI_PORT
 
@@ -79,8 +81,7 @@ _MANIFESTS = ("config/crds", "sample.yaml")
 _BrowserOpener = contextlib.AbstractAsyncContextManager[None]
 """A context manager that may open the web UI in a browser."""
 
-# Options that `opkit run` does not have.
-_DEV_OPTIONS = ("--cluster", "--browser", "--no-browser")
+_DEV_FLAGS = [flag for option in DEV_OPTIONS for flag in (*option.opts, *option.secondary_opts)]
 
 _UNSUPPORTED_OPTIONS = {"until_idle": "--until-idle", "timeout": "--timeout", "processes": "--processes"}
 
@@ -89,10 +90,11 @@ class _Dev(click.Command):
     """Accept the options of `opkit run`, and keep the raw arguments for the child processes."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        ctx.meta[__name__] = [one for one in args if one not in _DEV_OPTIONS]
+        ctx.meta[__name__] = [one for one in args if one not in _DEV_FLAGS]
         return super().parse_args(ctx, args)
 
     def invoke(self, ctx: click.Context) -> Any:
+        reject_unknown_variables(ctx)
         KopfVariables(ctx)  # for the modules to watch; the child processes report the variables
         return super().invoke(ctx)
 
@@ -205,13 +207,7 @@ dev = _Dev(
     "dev",
     callback=_dev,
     help=_dev.__doc__,
-    params=[
-        *run.params,
-        click.Option(
-            ["--cluster"], is_flag=True, help="Connect to the cluster in the kubeconfig, not to an embedded server."
-        ),
-        click.Option(["--browser/--no-browser"], default=True, help="Open the web UI in a browser (desktop only)."),
-    ],
+    params=[*run.params, *DEV_OPTIONS],
     # Share the environment variables of `opkit run`.
     context_settings={"auto_envvar_prefix": "OPKIT_RUN"},
 )

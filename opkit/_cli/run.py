@@ -24,6 +24,7 @@ from opkit._cli.kopf_variables import KopfVariables
 from opkit._cli.logs import LogFormat, configure, show_kopf_logs, use_log_lock
 from opkit._cli.queue_options import QueueOptions, queue_options
 from opkit._cli.reload.worker import current_dev_child
+from opkit._cli.run_variables import reject_unknown_variables
 from opkit._cli.signals import Signals, default_signals_in_forks, exit_for_handover, exit_with_leftovers
 from opkit._cli.supervisor.membership import current_worker
 from opkit._cli.webhook_options import WebhookOptions, check_webhooks, webhook_options
@@ -102,13 +103,14 @@ def _logging_options(function: Callable[..., Any]) -> Callable[..., Any]:
 
 
 class _Run(click.Command):
-    """Apply kopf's variables, and keep the raw arguments, from which `--until-idle` prints a command."""
+    """Check opkit's variables, apply kopf's, and keep the raw arguments, from which `--until-idle` prints a command."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         ctx.meta[__name__] = list(args)
         return super().parse_args(ctx, args)
 
     def invoke(self, ctx: click.Context) -> Any:
+        reject_unknown_variables(ctx)
         ctx.meta[KopfVariables.__name__] = KopfVariables(ctx)
         return super().invoke(ctx)
 
