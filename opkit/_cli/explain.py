@@ -71,8 +71,7 @@ def _text_lines(found: dict[str, Any]) -> Iterator[str]:
     yield from _decision_lines(found["decisions"])
     if not found["decisions"]:
         yield "No events have been recorded for this object."
-    undeclared = found.get("undeclared_finalizers", ())  # older operators don't send it
-    yield from (one["message"] for one in undeclared)
+    yield from (one["message"] for one in found["undeclared_finalizers"])
     if found["elsewhere"] is None:
         yield from (_controller_state(one, found) for one in found["controllers"])
     elif found["elsewhere"]:
@@ -112,18 +111,18 @@ def _controller_state(one: dict[str, Any], found: dict[str, Any]) -> str:
     match one["state"]:
         case "running":
             now = f"{one['controller']} is {doing} this object (attempt {one['attempt']})"
-        case _ if one.get("paused"):  # an older operator does not report it
+        case _ if one["paused"]:
             now = f"{one['controller']} has paused this object, because when= ({one_line(one['paused_by'])}) is false"
         case "due":
-            how = " at low priority" if one.get("priority") == "low" else ""  # an older operator reports none
+            how = " at low priority" if one["priority"] == "low" else ""
             now = f"{one['controller']} has queued this object{how}, and is waiting for other reconciles to finish"
-        case "scheduled" if one.get("throttled"):
+        case "scheduled" if one["throttled"]:
             when = duration(one["due_in"])
             now = f"{one['controller']} is throttled by an external service, and will {verb} this object in {when}"
         case "scheduled":
             why = describe_triggers(one["triggers"])
             now = f"{one['controller']} will {verb} this object in {duration(one['due_in'])}, because {why}"
-        case _ if is_deleting and found.get("undeclared_finalizers"):
+        case _ if is_deleting and found["undeclared_finalizers"]:
             names = ", ".join(undeclared["finalizer"] for undeclared in found["undeclared_finalizers"])
             now = f"{one['controller']} cannot finish the deletion, because it has no handler for {names}"
         case _ if found["shared_queue"]:

@@ -50,15 +50,15 @@ def status_sections(found: dict[str, Any]) -> Iterator[str]:
         yield _listed("Running, longest first:", [_RUNNING, *rows])
     if found["failing"]:
         yield _listed("Failing:", [_FAILING, *map(_failure, found["failing"])])
-    if loops := found.get("loops"):  # older operators don't send it
+    if loops := found["loops"]:
         yield "\n".join(_loops(loops))
-    if throttled := [row for row in found["controllers"] if row.get("throttled")]:  # older operators don't send it
+    if throttled := [row for row in found["controllers"] if row["throttled"]]:
         yield "\n".join(map(_throttling, throttled))
-    if dynamic := sorted(one["stream"] for one in found["streams"] if one.get("dynamic")):  # older ones don't send it
+    if dynamic := sorted(one["stream"] for one in found["streams"] if one["dynamic"]):
         yield "\n".join(['Watches for "*":', *dynamic])
     if troubles := [*_unwatched_resources(found), *_watch_problems(found["streams"]), *_poll_problems(found["polls"])]:
         yield "\n".join(troubles)
-    for one in found.get("undeclared_finalizers", ()):  # older operators don't send it
+    for one in found["undeclared_finalizers"]:
         yield (
             f"Undeclared finalizer on {one['objects']} of the {one['resource']}, {one['terminating']} being deleted:\n"
             + one["message"]
@@ -86,9 +86,9 @@ def _headline(operator: dict[str, Any]) -> Iterator[str]:
     shards = operator.get("leadership") or {}
     if shards.get("divided") not in (None, shards.get("slots")):
         yield f"It has {shards['slots']} of {shards['divided']} shards, and shows only their runs and failures."
-    if operator.get("is_worker"):  # older operators don't send it
+    if operator["is_worker"]:
         yield "It is a worker, and shows only its own runs. A watcher lists the failing objects."
-    if hosted := operator.get("kopf_handlers"):  # older operators don't send it
+    if hosted := operator["kopf_handlers"]:
         yield f"It hosts {hosted} kopf handler{'' if hosted == 1 else 's'}."
     if operator["lag"] >= _LATE:
         yield f"The event loop lags by {duration(operator['lag'])}; see the log for the code that blocks it."

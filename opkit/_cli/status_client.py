@@ -108,7 +108,13 @@ def status_client_options(function: Callable[..., Any]) -> Callable[..., Any]:
     def wrapper(url: str | None, token_file: str | None, pid: int | None, **options: Any) -> Any:
         if url is not None and pid is not None:
             raise click.UsageError("either --url or --pid can be used, not both")
-        return function(client=at_url(url, token_file) if url is not None else _local_client(pid), **options)
+        client = at_url(url, token_file) if url is not None else _local_client(pid)
+        try:
+            return function(client=client, **options)
+        except KeyError as error:
+            raise Failure(
+                f"the operator's response lacks {error}; run this command with the operator's version of opkit"
+            ) from error
 
     return wrapper
 

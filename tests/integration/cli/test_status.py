@@ -25,11 +25,14 @@ OPERATOR = {
     "time": "2026-01-01T00:01:00+00:00",
     "uptime": 4000.0,
     "lag": 0.0,
+    "is_worker": False,
+    "kopf_handlers": 0,
 }
 
 CONTROLLER = {
     "controller": "webapps", "resource": "webapps.example.com", "served": True, "objects": 3, "running": 1, "limit": 4,
     "due": 0, "scheduled": 2, "failing": 1, "runs_per_minute": 2.0, "failures_per_minute": 1.0, "p50": 0.02, "p99": 3.0,
+    "throttled": 0,
 }  # fmt: skip
 
 ROW = {
@@ -48,7 +51,16 @@ ROW = {
     "terminating": False,
 }
 
-FOUND = {"operator": OPERATOR, "controllers": [CONTROLLER], "streams": [], "polls": {}, "running": [], "failing": [ROW]}
+FOUND = {
+    "operator": OPERATOR,
+    "controllers": [CONTROLLER],
+    "streams": [],
+    "polls": {},
+    "running": [],
+    "failing": [ROW],
+    "loops": [],
+    "undeclared_finalizers": [],
+}
 
 
 @pytest.fixture(autouse=True)
@@ -120,7 +132,7 @@ def test_readiness_lag_watch_and_poll_problems_are_shown():
     found = {
         **FOUND,
         "operator": operator,
-        "streams": streams,
+        "streams": [{**stream, "dynamic": False} for stream in streams],
         "controllers": [missing],
         "polls": {"bills": "no money"},
     }
@@ -287,6 +299,13 @@ def test_error_response_is_shown_with_a_hint(opkit_command, status, said):
     with answering(status, {"message": "a token"}) as (url, _):
         result = opkit_command("status", "--url", url)
     assert result.exit_code == 1 and result.stderr.strip().endswith(said)
+
+
+def test_a_response_without_a_needed_key_is_an_error_with_a_fix(opkit_command):
+    with answering(200, {"operator": OPERATOR, "objects": []}) as (url, _):
+        result = opkit_command("status", "--url", url)
+    assert result.exit_code == 1
+    assert "lacks 'controllers'; run this command with the operator's version of opkit" in result.stderr
 
 
 def test_status_and_explain_import_no_event_loop_or_client():
