@@ -38,5 +38,5 @@ def cluster(empty_cluster):
 
 @pytest.fixture(scope="session")
 def released_opkit():
-    """Return the command of opkit 0.2.0."""
+    """Return the command of the last release of opkit."""
     return (required("OPKIT_PODS_RELEASE"),)

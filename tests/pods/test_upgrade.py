@@ -1,4 +1,4 @@
-"""Upgrade an operator that opkit 0.2.0 has generated and built."""
+"""Upgrade an operator that the last release of opkit has generated and built."""
 
 import shutil
 
@@ -12,7 +12,7 @@ NEW_IMAGE = "example.com/shop-operator:upgraded"
 
 @pytest.fixture(scope="module")
 def released_project(empty_cluster, released_opkit, tmp_path_factory):
-    """Return a project of 0.2.0, after building its image before and after the documented upgrade."""
+    """Return a project of the last release, after building its image before and after the documented upgrade."""
     project = empty_cluster.init(tmp_path_factory.mktemp("released"), released_opkit)
     upgraded = shutil.copytree(project, project.with_name("upgraded"))
     for folder, opkit, image in ((project, released_opkit, OLD_IMAGE), (upgraded, OPKIT, NEW_IMAGE)):
@@ -37,7 +37,10 @@ def apply(cluster, project):
     cluster.wait_for_rollout()
 
 
-def test_a_default_project_keeps_its_mode_and_gets_a_lease_by_the_printed_steps(cluster, project, released_opkit):
+def test_a_project_without_a_lease_keeps_its_mode_and_gets_one_by_the_printed_steps(cluster, project, released_opkit):
+    pyproject = project / "pyproject.toml"
+    with_lease = pyproject.read_text()
+    pyproject.write_text(with_lease.replace('leader-election = "single"\n', ""))
     generate(cluster, project, released_opkit, OLD_IMAGE)
     apply(cluster, project)
     cluster.add_shop()
@@ -48,8 +51,7 @@ def test_a_default_project_keeps_its_mode_and_gets_a_lease_by_the_printed_steps(
     assert len(cluster.ready_pods()) == 1
     cluster.wait_for_run()
 
-    with (project / "pyproject.toml").open("a") as file:
-        file.write('\n[tool.opkit]\nleader-election = "single"\n')
+    pyproject.write_text(with_lease)
     steps = generate(cluster, project, OPKIT, NEW_IMAGE).partition("run this first: ")[2].splitlines()[0]
     cluster.run("bash", "-ec", steps)
     apply(cluster, project)
@@ -59,13 +61,12 @@ def test_a_default_project_keeps_its_mode_and_gets_a_lease_by_the_printed_steps(
 
 
 def test_replicas_with_webhooks_are_upgraded_under_writes(cluster, project, released_opkit):
-    options = ("checks.py", "--leader-election", "single")
-    generate(cluster, project, released_opkit, OLD_IMAGE, *options)
+    generate(cluster, project, released_opkit, OLD_IMAGE, "checks.py")
     apply(cluster, project)
     cluster.add_shop()
     released_leader = cluster.wait_for_run()
     with cluster.writing():
-        generate(cluster, project, OPKIT, NEW_IMAGE, *options)
+        generate(cluster, project, OPKIT, NEW_IMAGE, "checks.py")
         apply(cluster, project)
         assert cluster.wait_for_run() != released_leader
     assert {pod["spec"]["containers"][0]["image"] for pod in cluster.pods()} == {NEW_IMAGE}
