@@ -15,10 +15,7 @@ import pytest
 
 from opkit import _logging
 from opkit._core.api.body import clone
-from opkit._core.config.defaults import NEWEST, UNDECLARED
 from opkit._redaction import frames
-from opkit._registry.plan import compiler
-from opkit._registry.plan.defaults import compile_defaults
 from opkit._runtime.cache import bodies, store
 
 # `benchmarks` is not installed with the package. Append the path, so that the installed opkit is still the one tested.
@@ -44,7 +41,6 @@ LEFT_TO_FULL_RUN = "Tests marked `full` do not run, unless you set OPKIT_TEST_FU
 
 def pytest_addoption(parser):
     parser.addoption("--serialize-bodies", action="store_true", help="serialize each cached body immediately")
-    parser.addoption("--old-defaults", action="store_true", help="treat every test as if it were marked old_defaults")
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -119,24 +115,16 @@ def pytest_terminal_summary(terminalreporter):
         terminalreporter.write_line(LEFT_TO_FULL_RUN)
 
 
-def newest_unless_declared(declarations, problems):
-    declared = compile_defaults(declarations, problems)
-    return NEWEST if declared is UNDECLARED else declared
-
-
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_protocol(item):
     """
-    Give each registry the newest defaults, and keep the variables of opkit's frames, unless a marker says otherwise.
+    Keep the variables of opkit's frames, unless the test is marked `hidden_variables`.
 
     An autouse fixture would come too late for an operator that a module's fixture starts.
     """
     if not item.path.is_relative_to(Path(__file__).parent):  # the samples run as they do for users
         return (yield)
-    is_compat = item.path.parent.name == "compat"  # the programs of releases run as they do for users
     with pytest.MonkeyPatch.context() as patch:
-        if not (is_compat or item.get_closest_marker("old_defaults") or item.config.getoption("--old-defaults")):
-            patch.setattr(compiler, "compile_defaults", newest_unless_declared)
         patch.setattr(frames, "keeps_variables", not item.get_closest_marker("hidden_variables"))
         return (yield)
 

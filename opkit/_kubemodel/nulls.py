@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection
 from typing import Any
 
 from opkit._core.api.body import LEAVES, Raw
@@ -66,19 +66,6 @@ def omit_at(value: Any, paths: Collection[str], path: str = "") -> Any:
         for name, field in value.items()
         if field is not None or f"{path}.{name}" not in paths
     }
-
-
-def removed_empty_strings(given: Any, before: Any, after: Any, path: str = "") -> Iterator[str]:
-    """Yield the paths of the nulls in `given` at which an object had "" before a write, and has nothing after it."""
-    if given is None and before == "" and after is None:
-        yield path
-    elif isinstance(given, dict) and isinstance(before, dict):
-        remaining = after if isinstance(after, dict) else {}
-        for name, field in given.items():
-            yield from removed_empty_strings(field, before.get(name), remaining.get(name), f"{path}.{name}")
-    elif isinstance(given, list) and isinstance(before, list) and isinstance(after, list):
-        for index, (item, old, new) in enumerate(zip(given, before, after, strict=False)):
-            yield from removed_empty_strings(item, old, new, f"{path}[{index}]")
 
 
 def restore_owned(kept: Any, given: Any, go_type: str, owned: Raw, is_optional: bool = False) -> None:

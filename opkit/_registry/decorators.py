@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 
 from opkit._core.api.selector import AnyLabelSelector
 from opkit._core.api.watch import Watch
-from opkit._core.config.defaults import defaults_of, starting_with
 from opkit._core.config.settings import ReconcileStrategy
 from opkit._core.reconcile.retry import Retry
 from opkit._crd.objects import Object, ResourceClass, bind_resource
@@ -25,7 +24,6 @@ from opkit._registry.declarations.declarations import (
     ActivityDeclaration,
     ClassDeclaration,
     Declaration,
-    DefaultsDeclaration,
     DeleteDeclaration,
     FilterDeclaration,
     FinalizerDeclaration,
@@ -167,8 +165,8 @@ def reconcile(
     - `on_delete`: a filter for deletions, `(body)` or `(body, final_state_unknown)`.
     - `generic`: a filter for events of any kind, `(body)`.
     - `when`: a condition on the object, checked before every reconcile regardless of its trigger. While it is false,
-      only finalizers are called; a change that makes it true triggers a reconcile. With the "0.4" defaults, an
-      exception fails the reconcile without calling the handler.
+      only finalizers are called; a change that makes it true triggers a reconcile. An exception fails the reconcile
+      without calling the handler.
     - `terminating`: whether to call the handler also while the object is being deleted. This adds no finalizer, so the
       object can disappear before or during the call.
     - `default_filters`: `False` disables the default filters, so that only your own filters apply to updates.
@@ -240,7 +238,8 @@ def finalizer(
 
     - `name`: the finalizer's name (default: `<group>/<function-name>`; required for the core group).
     - `when`: a condition that decides only whether the finalizer is added. An object that has the finalizer is cleaned
-      up even if the condition has become false, so check a "Retain" policy in the handler, as below.
+      up even if the condition has become false, so check a "Retain" policy in the handler, as below. If it raises an
+      exception for an object without the finalizer, the run fails, and no handler is called.
     - `order`: finalizers are called in ascending order, and in declaration order if the numbers are equal.
     - `registry`: the registry to use.
 
@@ -472,22 +471,12 @@ def rbac(
 
 def use_defaults(version: str, registry: Registry | None = None) -> None:
     """
-    Select the defaults of an opkit version, which are safer than those of a program that declares none.
-
-    Call this at module level. It applies to all handlers of the registry, including those above it, but not to hosted
-    kopf handlers. Explicit settings and arguments still win. Without this call, `opkit check` lists the risks.
-
-    - `version`: a release since 0.4, such as `"0.5"`. It selects the newest defaults that this release had.
-    - `registry`: the registry to use.
+    Do nothing, because all operators have the same defaults. You can remove the call.
 
     ```python
     opkit.use_defaults("0.4")
     ```
     """
-    if (in_effect := starting_with.get()) is not None and in_effect is not defaults_of(version):
-        raise RuntimeError("opkit.use_defaults() comes too late in a startup handler; call it at module level")
-    place = SourceLocation.of_caller()
-    registry_of(registry).add(DefaultsDeclaration(function=None, place=place, options={"version": version}))
 
 
 def event_filter(kind: FilterKind) -> Callable[..., Callable[[F], F]]:
@@ -577,8 +566,7 @@ def resource(
     Pass its name as `"plural.version.group"`, and decorate a subclass of `opkit.Object`.
 
     - `crd`: whether this operator defines the kind. Pass `False` for another project's kind; the class then needs only
-      the fields that you use. Without it, opkit warns if the kind may be another project's, or fails with the "0.4"
-      defaults.
+      the fields that you use. Without it, a kind that may be another project's is a registration error.
     - `kind`: the kind (default: the class's name).
     - `singular`: the singular name (default: the kind in lower case).
     - `short_names`: short names for kubectl, as in `["wa"]`.

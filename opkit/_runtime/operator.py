@@ -31,7 +31,6 @@ from opkit._leaderelection.leadership import Leadership
 from opkit._logging import get_logger, guard_library_loggers
 from opkit._redaction.records import redact_loggers
 from opkit._registry.declarations.binding import protect_bound
-from opkit._registry.plan.crd_ownership import unreconciled_crds
 from opkit._registry.plan.plan import Plan
 from opkit._registry.registry import Registry, default_registry
 from opkit._runtime.cache.reflector import WatchStatistics
@@ -103,7 +102,7 @@ class Connections:
                     for library in libraries
                 }
                 for library, client in self._clients.items():
-                    add_timeouts(library, client, self._plan.defaults, settings)
+                    add_timeouts(library, client, settings)
             if self._internals.kopf is not None:
                 from opkit._client.injected.defaults import configure_defaults
 
@@ -309,8 +308,6 @@ class Operator:
         self.settings = settings or Settings()
         self._registry = registry or default_registry()
         self.plan: Plan = self._registry.compile(self.settings)
-        for warning in unreconciled_crds(self.plan):
-            get_logger("opkit.operator").warning("%s.", warning)
         patterns = namespace_patterns.split(namespaces)
         if problem := namespace_patterns.separate_exclusion(patterns):
             get_logger("opkit.operator").warning("The namespace pattern %s.", problem)

@@ -118,7 +118,7 @@ def check_converges(op: Checkable, ignore: Collection[str]) -> None:
         for sentence in describe_unused(ignore, seen_paths):  # a misspelled path may be the cause
             error.add_note(sentence)
         raise
-    report_unused("check_converges", describe_unused(ignore, seen_paths), op._plan.defaults)
+    report_unused("check_converges", describe_unused(ignore, seen_paths))
 
 
 def check_schema(op: Checkable, example: Manifests, ignore: Collection[str], allow: Collection[str], limit: int) -> str:

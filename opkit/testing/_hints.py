@@ -77,7 +77,7 @@ def _classes_in_use(modules: Mapping[str, ModuleType], errors: Sequence[BaseExce
         scopes |= {frame: dict(frame.f_locals) for frame in user_frames if module_of(frame) not in modules}
         if frames and module_of(frames[-1]) not in modules:
             yield type(error)
-    for member in reachable(scopes, {}, reads_words=False):
+    for member in reachable(scopes, {}):
         values = [member.value]
         if type(member.value) is FunctionType:
             values += map(member.value.__globals__.get, member.value.__code__.co_names)

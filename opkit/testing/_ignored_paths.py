@@ -6,11 +6,6 @@ import difflib
 import itertools
 from collections.abc import Iterable, Sequence
 
-from opkit._core.config.defaults import DECLARATION, Defaults
-from opkit._logging import get_logger
-
-logger = get_logger("opkit.testing")
-
 
 def describe_unused(ignore: Iterable[str], known_paths: Iterable[str]) -> list[str]:
     """Return a sentence for each dotted path in `ignore` that is neither a known path nor a parent of one."""
@@ -23,12 +18,7 @@ def describe_unused(ignore: Iterable[str], known_paths: Iterable[str]) -> list[s
     return sentences
 
 
-def report_unused(check: str, sentences: Sequence[str], defaults: Defaults) -> None:
-    """Raise `ValueError` with the result of `describe_unused`, or only log it if the operator's defaults allow that."""
-    if not sentences:
-        return
-    message = f"{check}: {' '.join(sentences)}"
-    if not defaults.allows_unused_ignore:
-        raise ValueError(message)
-    # A Python warning would fail a test that runs with `-W error`.
-    logger.warning("%s With %s, this is an error.", message, DECLARATION)
+def report_unused(check: str, sentences: Sequence[str]) -> None:
+    """Raise `ValueError` with the result of `describe_unused`, if there is any."""
+    if sentences:
+        raise ValueError(f"{check}: {' '.join(sentences)}")

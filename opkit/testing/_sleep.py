@@ -24,9 +24,6 @@ _SHORTENED = 0.01
 # The same while other handlers run, for whose lock the library may be polling.
 _CONCURRENT = 0.1
 
-# The seconds for which a job really sleeps through `from time import sleep`. Existing tests may rely on them.
-_UNSHORTENED = 2.0
-
 thread_sleep: contextvars.ContextVar[Callable[[float], None] | None] = contextvars.ContextVar("sleep", default=None)
 """The function that makes `time.sleep` take virtual time in the thread of a kopf handler."""
 
@@ -96,7 +93,7 @@ def _imported_sleep(seconds: float) -> None:
     if job is None or is_debugger(sys._getframe(1)):
         _REALLY_SLEEP(seconds)
     else:
-        _sleep_briefly(seconds, seconds if job.slept + seconds < _UNSHORTENED else _SHORTENED)
+        _sleep_briefly(seconds, _SHORTENED)
 
 
 def _sleep_briefly(seconds: float, limit: float) -> None:

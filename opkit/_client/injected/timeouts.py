@@ -9,13 +9,12 @@ import aiohttp
 
 from opkit._client.injected.writes import is_connection
 from opkit._client.timeouts import Timeouts
-from opkit._core.config.defaults import Defaults
 from opkit._core.config.settings import Settings
 
 
-def add_timeouts(library: str, api: Any, defaults: Defaults, settings: Settings) -> None:
-    """Add timeouts to a library's client, if the defaults ask for them. pykube has a shorter one of its own."""
-    if not defaults.limits_client_requests or library == "pykube":
+def add_timeouts(library: str, api: Any, settings: Settings) -> None:
+    """Add timeouts to a library's client. pykube has a shorter one of its own."""
+    if library == "pykube":
         return
     timeouts = Timeouts.of(settings.touched_kopf)
     plain = api.rest_client.request

@@ -41,7 +41,7 @@ class Phase(enum.StrEnum):
     SHARED = "shared"
     """The ID comes from an object that may still exist, so the resource must not be deleted."""
     UNCONFIRMED = "unconfirmed"
-    """Nothing shows where the ID comes from. This is stored as `shared` with a flag, so that 0.3.0 keeps it too."""
+    """Nothing shows where the ID comes from. This is stored as `shared` with the flag `unconfirmed`."""
     REJECTED = "rejected"
     FORGOTTEN = "forgotten"
 
@@ -60,7 +60,7 @@ class ExternalRecord:
     nonce: str = "00000000"
     phase: Phase = Phase.CREATING
     path: str | None = None
-    """The object's namespace and name. 0.2.0 stored only the UID, the time and the nonce."""
+    """The object's namespace and name. The short format has only the UID, the time and the nonce."""
     crd: str | None = None
     """The UID of the CRD, which identifies the cluster."""
     digest: str | None = None

@@ -277,23 +277,10 @@ def _parse_enum(name: str, value: str, kind: type[enum.Enum]) -> enum.Enum:
 # The maximum length of an error message in HTTP responses.
 _LONGEST_SHOWN = 300
 
-_G = typing.TypeVar("_G", bound=Group)
+DEFAULT_TIMEOUT = 600.0
+"""The default time limit for a handler, in seconds."""
 
 
-def _noting_timeout(cls: type[_G]) -> type[_G]:
-    """Make a constructor tell `timeout=None` from its default, which is `None` in released signatures too."""
-    plain = cls.__init__
-
-    @functools.wraps(plain)
-    def init(self: _G, *args: Any, **kwargs: Any) -> None:
-        plain(self, *args, **kwargs)
-        self.__dict__["_is_timeout_set"] = "timeout" in (*_names(cls)[: len(args)], *kwargs)
-
-    cls.__init__ = init  # type: ignore[method-assign, assignment]  # `wraps` keeps the signature
-    return cls
-
-
-@_noting_timeout
 @dataclasses.dataclass(eq=False, repr=False)
 class ReconcileSettings(Group):
     """
@@ -313,28 +300,11 @@ class ReconcileSettings(Group):
     Seconds (+-10 %) after its last reconcile until an unchanged object is reconciled again; `None` disables resync.
     """
 
-    timeout: float | None = None
-    """
-    The time limit for one reconcile, in seconds; `None` means no limit. Unless you set it, it is 600 with the "0.4"
-    defaults, and otherwise `None`.
-    """
+    timeout: float | None = DEFAULT_TIMEOUT
+    """The time limit for one reconcile, in seconds; `None` means no limit."""
 
     skip_no_op_applies: bool = True
     """Skip an apply of a child in `owns=` if the cached child shows that it would change nothing."""
-
-    def __setattr__(self, name: str, value: Any) -> None:
-        super().__setattr__(name, value)
-        if name == "timeout":
-            self.__dict__["_is_timeout_set"] = value is not None or "_frozen" in self.__dict__
-
-    @property
-    def _has_default_timeout(self) -> bool:
-        return not self.__dict__["_is_timeout_set"]
-
-    def _set_default_timeout(self, seconds: float | None) -> None:
-        """Set the timeout, unless the program has set one or `None`."""
-        if self._has_default_timeout:
-            self.__dict__["timeout"] = seconds
 
 
 @dataclasses.dataclass(eq=False, repr=False)

@@ -1,60 +1,12 @@
-"""
-Find the handler parameters that opkit must not fill: those bound with `functools.partial`, and some with defaults.
-"""
+"""Read a handler's parameters, and find those that `functools.partial` has bound, which opkit must not fill."""
 
 from __future__ import annotations
 
-import dataclasses
-import datetime
 import functools
 import inspect
 import sys
 from collections.abc import Callable
 from typing import Any
-
-from opkit._core.api.conditions import Conditions
-
-# Never extend these two: a handler may already use a new name for a parameter of its own, with a default.
-_OVERRIDE_ANY_DEFAULT = frozenset({
-    "annotations", "attempt", "body", "cluster", "errors", "event", "labels", "logger", "memo", "meta", "name",
-    "namespace", "patch", "reason", "requeue", "resource", "retry", "secondary", "settings", "spec", "status",
-    "stopping", "trigger", "uid",
-})  # fmt: skip
-_OVERRIDE_SAME_TYPE: dict[str, type] = {"now": datetime.datetime, "term": int, "conditions": Conditions}
-
-
-@dataclasses.dataclass(frozen=True, slots=True)
-class PreservedArguments:
-    """
-    List the handler parameters that keep the user's own value, so opkit must not pass them, even through `**kwargs`.
-    """
-
-    always: frozenset[str]
-    without_value: frozenset[str]
-    """The parameters that keep their default only when the value that opkit would pass is `None`."""
-
-
-def preserved_arguments(function: Callable[..., Any]) -> PreservedArguments:
-    """Return the parameters of a handler that opkit must not fill, because a partial or a default supplies them."""
-    optional = [one for one in parameters_of(function) or () if one.default is not one.empty]
-    return PreservedArguments(
-        always=bound_names(function) | {one.name for one in optional if keeps_default(one)},
-        without_value=frozenset(
-            one.name for one in optional if one.name in _OVERRIDE_SAME_TYPE and one.default is not None
-        ),
-    )
-
-
-def keeps_default(parameter: inspect.Parameter) -> bool:
-    """Return whether a handler parameter keeps its default, even if opkit offers a handler argument of that name."""
-    name, default = parameter.name, parameter.default
-    if default is parameter.empty or name in _OVERRIDE_ANY_DEFAULT:
-        return False
-    if name not in _OVERRIDE_SAME_TYPE:
-        return True
-    if default is None or default is ... or type(default) is object:
-        return False  # a placeholder says nothing about the type
-    return isinstance(default, bool) or not isinstance(default, _OVERRIDE_SAME_TYPE[name])
 
 
 def bound_names(function: Any) -> frozenset[str]:

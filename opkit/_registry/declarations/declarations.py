@@ -152,10 +152,6 @@ class PermissionDeclaration(Declaration):
     """Record an RBAC permission from `@opkit.rbac`. Its `function` is `None`."""
 
 
-class DefaultsDeclaration(Declaration):
-    """Record a call of `opkit.use_defaults`. Its `function` is `None`."""
-
-
 @dataclasses.dataclass(frozen=True, kw_only=True, slots=True)
 class KopfDeclaration(Declaration):
     """Record a handler that a kopf decorator registered. `source` is the adapter's record of it."""

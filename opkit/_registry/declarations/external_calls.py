@@ -7,7 +7,7 @@ import inspect
 import textwrap
 from typing import Any
 
-METHODS = ("create_once", "lookup", "forget")
+_METHODS = ("create_once", "lookup", "forget")
 
 
 def external_calls(function: Any) -> list[tuple[str, str | None]]:
@@ -15,7 +15,7 @@ def external_calls(function: Any) -> list[tuple[str, str | None]]:
     found: list[tuple[str, str | None]] = []
     for node in _nodes(function):
         match node:
-            case ast.Call(func=ast.Attribute(value=ast.Name(id="external"), attr=method)) if method in METHODS:
+            case ast.Call(func=ast.Attribute(value=ast.Name(id="external"), attr=method)) if method in _METHODS:
                 fields = [*node.args[:1], *(keyword.value for keyword in node.keywords if keyword.arg == "field")]
                 literals = (str(field.value) for field in fields if isinstance(field, ast.Constant))
                 found.append((method, next(literals, None)))
@@ -26,14 +26,7 @@ def shows_all_fields(function: Any) -> bool:
     """Return whether a function's source is available, and neither passes `external` on nor computes a field."""
     nodes = _nodes(function)
     uses = sum(_is_external(node) for node in nodes)
-    # A handler from before that argument existed may read its object under this name.
-    reads = sum(
-        isinstance(node, ast.Attribute | ast.Subscript)
-        and _is_external(node.value)
-        and getattr(node, "attr", None) not in METHODS
-        for node in nodes
-    )
-    return bool(nodes) and uses == reads + sum(field is not None for _, field in external_calls(function))
+    return bool(nodes) and uses == sum(field is not None for _, field in external_calls(function))
 
 
 def _is_external(node: ast.AST) -> bool:

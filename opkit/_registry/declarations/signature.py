@@ -21,9 +21,7 @@ from opkit._crd.library_objects import is_typed_model, model_name, model_resourc
 from opkit._crd.objects import Object, is_model
 from opkit._logging import get_logger
 from opkit._registry.declarations.arguments import ARGUMENTS, ArgumentGroup, names
-from opkit._registry.declarations.binding import bound_names, keeps_default, parameters_of
-from opkit._registry.declarations.dual_dicts import DualParameter
-from opkit._registry.declarations.external_calls import external_calls
+from opkit._registry.declarations.binding import bound_names, parameters_of
 from opkit._registry.predicates.expressions import FilterKind, FunctionFilter, function_name
 
 # The client class of each library: its name and its full import path.
@@ -34,7 +32,7 @@ _CLIENTS = {
 }
 
 
-def client_library(annotation: Any, *, has_default: bool = False) -> tuple[str | None, str | None]:
+def client_library(annotation: Any) -> tuple[str | None, str | None]:
     """
     Return the client library that a parameter's annotation requests and an error message; either may be `None`.
 
@@ -49,9 +47,6 @@ def client_library(annotation: Any, *, has_default: bool = False) -> tuple[str |
                 continue  # describes the object
             library, name = choice.__module__.partition(".")[0], choice.__name__
         else:
-            continue
-        # Handlers written for earlier releases use this library's classes for the object and for their own parameters.
-        if library == "kubernetes_asyncio" and (has_default or not name.endswith(("Api", "ApiClient"))):
             continue
         if library in _CLIENTS:
             wanted, written = _CLIENTS[library]
@@ -188,9 +183,8 @@ def _describes_plain_dict(parameter: str, wanted: Any, *, gets_invalid: bool) ->
 
 
 def _check_library_version(wanted: type) -> None:
-    """Raise `AnnotationError` for a model of a `kubernetes` client that is too old."""
-    is_asyncio = wanted.__module__.startswith("kubernetes_asyncio.")  # such a parameter receives the dict
-    if not is_asyncio and (problem := version_problem(wanted)):
+    """Raise `AnnotationError` for a model of a client that opkit can't read objects into."""
+    if problem := version_problem(wanted):
         raise AnnotationError(f"annotated with {wanted.__name__}: {problem}")
 
 
@@ -337,10 +331,7 @@ _KNOWN_ELSEWHERE = {
 }
 
 # The parameter names that, in a webhook, must not receive the object.
-_NOT_THE_OBJECT = {*names(*ArgumentGroup), "diff", "dryrun", "warnings", "userinfo", "sslpeer", "headers"} - {
-    "old",
-    "external",
-}
+_NOT_THE_OBJECT = {*names(*ArgumentGroup), "diff", "dryrun", "warnings", "userinfo", "sslpeer", "headers"} - {"old"}
 
 # The minimum similarity for treating a name as a typo of a known argument.
 _ALIKE = 0.7
@@ -354,9 +345,6 @@ _MAX_NESTING = 8
 
 class Chooser(typing.Protocol):
     """Choose the member of a union that describes a handler's resource. `ModelChooser` implements this."""
-
-    @property
-    def keeps_dicts(self) -> bool: ...
 
     def choose(self, function: str, parameter: str, members: Sequence[Any], part: str = "") -> Any: ...
 
@@ -448,7 +436,6 @@ class Signature:
     object_argument: str | None = None
     clients: tuple[tuple[str, str], ...] = ()
     typed: tuple[TypedArgument, ...] = ()
-    dual: tuple[DualParameter, ...] = ()
     takes_all: bool = False
     problems: tuple[str, ...] = ()
 
@@ -487,14 +474,12 @@ def read_signature(
     for parameter in parameters:
         reading.take(parameter)
     problems += reading.finish()
-    receivers = reading.others or (["external"] if reading.may_be_object else [])
     return Signature(
         is_async=is_async(function),
         arguments=frozenset(reading.arguments),
-        object_argument=receivers[0] if receivers and role.has_object else None,
+        object_argument=reading.others[0] if reading.others and role.has_object else None,
         clients=tuple(reading.clients),
         typed=link_to_object_class(reading.typed),
-        dual=tuple(reading.dual),
         takes_all=reading.takes_all,
         problems=tuple(problems),
     )
@@ -591,11 +576,8 @@ class _SignatureReader:
         self.arguments: list[str] = []
         self.clients: list[tuple[str, str]] = []
         self.typed: list[TypedArgument] = []
-        self.dual: list[DualParameter] = []
         self.others: list[str] = []
         self.takes_all = False
-        self.may_be_object = False
-        """Whether `external` is only passed on, so that it may also be meant for the object."""
         self.problems: list[str] = []
 
     def take(self, parameter: inspect.Parameter) -> None:
@@ -622,7 +604,7 @@ class _SignatureReader:
         )
 
     def _take_union(self, parameter: inspect.Parameter, annotation: Any) -> bool:
-        """Record the resource's model among those of a parameter, and return whether that replaces the dict."""
+        """Record the resource's model among those of a parameter, and return whether there is one."""
         name = parameter.name
         part = _part(name, self.words.cls if self.words is not None else None) or ""
         is_known = name in self.role.known
@@ -632,11 +614,7 @@ class _SignatureReader:
         members = alternatives(annotation, self.function, self.local)
         if (model := self.chooser.choose(self.name, name, members, part)) is None:
             return False
-        if not self.chooser.keeps_dicts:
-            return self._take_typed(parameter, model | None if types.NoneType in members else model)
-        if part in ("", *_PARTS):  # under any other name, the parameter gets the whole body
-            self.dual.append(DualParameter(self.name, name, model, part))
-        return False
+        return self._take_typed(parameter, model | None if types.NoneType in members else model)
 
     def _take_typed(self, parameter: inspect.Parameter, annotation: Any) -> bool:
         if not self.role.has_object:
@@ -658,7 +636,7 @@ class _SignatureReader:
         return found is not None
 
     def _take_client(self, parameter: inspect.Parameter, annotation: Any) -> bool:
-        library, problem = client_library(annotation, has_default=parameter.default is not parameter.empty)
+        library, problem = client_library(annotation)
         if problem:
             self._problem(f"has the parameter {parameter.name!r} annotated with {problem}")
         elif library and not self.role.has_clients:
@@ -674,11 +652,10 @@ class _SignatureReader:
 
     def _take_name(self, parameter: inspect.Parameter) -> None:
         name, optional = parameter.name, parameter.default is not parameter.empty
-        if name == "external" and not optional:
-            self._take_external(parameter)
-        # No webhook is older than its arguments, so `dry_run=False` is never a parameter of the user's own.
-        elif name in self.role.known and (self.role.is_webhook or not keeps_default(parameter)):
+        if name in self.role.known:
             self.arguments.append(name)
+        elif name == "external" and not optional:
+            self._problem(f"asks for 'external', which a {self.role.value} does not have; use it in a finalizer")
         elif self.role is HandlerRole.VALIDATE and name == "patch":
             self._problem("asks for 'patch', but a validating webhook can't change the object; use @opkit.mutate")
         elif self.role.is_webhook and name in _NOT_THE_OBJECT and not optional:
@@ -691,11 +668,6 @@ class _SignatureReader:
                 "object and must not depend on what has changed; to run only on certain changes, use "
                 "@opkit.filter.update"
             )
-        elif name == "fencing_token" and name in self.role.known:
-            # Earlier releases left this parameter alone. Silence would let a handler write without fencing.
-            logger.warning(
-                "%s() does not receive 'fencing_token', because that parameter has a default; remove it", self.name
-            )
         elif optional:
             pass  # the user's own parameter keeps its default
         elif name == "reason" and self.role.has_object:
@@ -707,20 +679,6 @@ class _SignatureReader:
             )
         else:
             self.others.append(name)
-
-    def _take_external(self, parameter: inspect.Parameter) -> None:
-        """Record `external`, under which a handler that is older than that argument receives its object."""
-        is_annotated = parameter.annotation is not parameter.empty
-        is_typed = re.search(r"\b(Blocking)?External\b", str(parameter.annotation)) is not None
-        if is_typed or external_calls([*_layers(self.function)][-1]):
-            if "external" not in self.role.known:
-                self._problem(f"asks for 'external', which a {self.role.value} does not have; use it in a finalizer")
-            self.arguments.append("external")
-        elif "external" not in self.role.known or (is_annotated and "Any" not in str(parameter.annotation).split(".")):
-            self.others.append("external")
-        else:
-            self.arguments.append("external")
-            self.may_be_object = True
 
     def _advice(self, name: str) -> str | None:
         """Suggest a fix for a parameter name that looks like a mistake."""

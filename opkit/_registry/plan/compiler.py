@@ -23,7 +23,6 @@ from opkit._registry.declarations.declarations import (
     ClassDeclaration,
     ConvertDeclaration,
     Declaration,
-    DefaultsDeclaration,
     DeleteDeclaration,
     FilterDeclaration,
     FinalizerDeclaration,
@@ -43,7 +42,6 @@ from opkit._registry.plan.chains import with_chains
 from opkit._registry.plan.conversions import compile_conversions, missing_conversions
 from opkit._registry.plan.crd_ownership import unreconciled_crds
 from opkit._registry.plan.crds import check_health_kind, compile_definitions, declared_classes, named_classes
-from opkit._registry.plan.defaults import compile_defaults
 from opkit._registry.plan.functions import compile_handler
 from opkit._registry.plan.group import ResourceGroup
 from opkit._registry.plan.parts import (
@@ -201,7 +199,6 @@ _APART = (
     ReconcileDeclaration,
     ActivityDeclaration,
     ClassDeclaration,
-    DefaultsDeclaration,
     PermissionDeclaration,
     KopfDeclaration,
     AdmissionDeclaration,
@@ -229,7 +226,7 @@ def compile_plan(
     # An operator without handlers would start, do nothing, and look healthy.
     if not (plan.resources or plan.kopf_handlers or plan.has_webhooks):
         raise RegistrationError([_nothing_to_reconcile(declarations)])
-    if not plan.defaults.generates_doubtful_crds and (found := list(unreconciled_crds(plan))):
+    if found := list(unreconciled_crds(plan)):
         raise RegistrationError(found)
     return plan
 
@@ -257,7 +254,6 @@ class _Compiler:
 
     def __init__(self, declarations: tuple[Declaration, ...]) -> None:
         self.problems = Problems()
-        self.problems.defaults = compile_defaults(declarations, self.problems)
         self._declarations = without_primary_watches(declarations, self.problems)
         self._named: dict[int, ResourceSelector] = {}
         self._groups: list[ResourceGroup] = []
@@ -303,7 +299,6 @@ class _Compiler:
             webhooks=self._webhooks(definitions.bodies),
             conversions=conversions,
             names_kubernetes_models=any(map(is_typed_model, [*named, *annotated_types(self._declarations)])),
-            defaults=self.problems.defaults,
         )
 
     def _resources(self, indirect: Sequence[tuple[ReferenceDeclaration, ResourceSelector]]) -> list[ResourcePlan]:

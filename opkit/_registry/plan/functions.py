@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import dataclasses
 import functools
 import operator
 from collections.abc import Iterable, Iterator, Mapping
@@ -48,11 +47,9 @@ def compile_handler(declaration: Declaration, role: HandlerRole, problems: Probl
     """Build the `Handler` for a decorated function. If its signature has problems, the result is only a placeholder."""
     function, place = declaration.function, declaration.place
     # The resource's names distinguish a misspelled argument from a parameter that is meant for the object.
-    read = functools.partial(read_signature, function, role, _object_names(declaration), declaration.local)
+    words = _object_names(declaration)
     chooser = chooser_for(declaration, problems, _named_by(declaration))
-    signature = read(chooser)
-    if signature.dual and not signature.typed and role is HandlerRole.RECONCILE and declaration.on_invalid:
-        signature = read(dataclasses.replace(chooser, keeps_dicts=False))  # on_invalid= always required a model
+    signature = read_signature(function, role, words, declaration.local, chooser)
     for problem in (*signature.problems, *_typed_problems(signature, declaration)):
         problems.add(place, problem)
     file, line = source_of(function) or (place.file, place.line)
@@ -66,7 +63,6 @@ def compile_handler(declaration: Declaration, role: HandlerRole, problems: Probl
         object_argument=signature.object_argument,
         clients=signature.clients,
         typed=signature.typed,
-        dual=signature.dual,
         takes_all=signature.takes_all,
         is_global=_is_global(function),
         resource_class=_named_class(declaration),
@@ -81,7 +77,6 @@ def chooser_for(declaration: Declaration, problems: Problems, resource: Any) -> 
         declaration.place,
         declaration.local,
         problems,
-        keeps_dicts=problems.defaults.annotated_bodies_are_dicts,
         subresource=None if subresource == "status" else subresource,
     )
 
@@ -177,8 +172,6 @@ def _compile_filter(value: Any, kind: FilterKind, what: str, chooser: ModelChoos
 def compile_filters(declaration: Declaration, declared: Iterable[Filters], problems: Problems) -> Filters:
     """Combine a decorator's event filters: those from `@opkit.filter.*`, from its `opkit.watch`, and its own."""
     chooser = chooser_for(declaration, problems, declaration.resource)
-    if isinstance(declaration, ReferenceDeclaration):
-        chooser = dataclasses.replace(chooser, keeps_dicts=False)  # these filters never got dicts for a model
     # Resource-level filters come first, so they are evaluated and reported first.
     groups = [
         *declared,
@@ -195,8 +188,7 @@ def compile_filters(declaration: Declaration, declared: Iterable[Filters], probl
 def compile_watch_filters(resource: Any, declaration: Declaration, problems: Problems) -> Filters:
     """Compile the event filters of the `opkit.watch(...)` that names a resource. A plain name has none."""
     watch = resources.watch_in(resource)
-    # These filters never got dicts for a model.
-    chooser = dataclasses.replace(chooser_for(declaration, problems, resource), keeps_dicts=False)
+    chooser = chooser_for(declaration, problems, resource)
     return _compile_options({} if watch is None else watch.filters, chooser)
 
 

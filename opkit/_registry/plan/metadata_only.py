@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from opkit._crd.library_objects import is_typed_model
 from opkit._registry.declarations.arguments import NEED_CONTENT
 from opkit._registry.plan.parts import ControllerPlan, Handler, ResourcePlan
 
@@ -46,7 +45,6 @@ def _needs_of_content(controller: ControllerPlan, resource: ResourcePlan) -> Ite
 def _content_parameters(handler: Handler) -> list[str]:
     """Return the parameters that would show an absent spec or status as empty, or as its defaults."""
     typed = {argument.parameter for argument in handler.typed if not argument.is_kubernetes_object}
-    typed |= {dual.parameter for dual in handler.dual if not is_typed_model(dual.type)}
     return sorted(typed | (handler.arguments & NEED_CONTENT))
 
 

@@ -11,17 +11,13 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from opkit._core.api.resource import ResourceSelector
-from opkit._core.config.defaults import DECLARATION
 from opkit._crd.library_objects import is_typed_model
 from opkit._crd.objects import Object, is_model, is_resource_class
-from opkit._logging import get_logger
 from opkit._registry.declarations.declarations import SourceLocation
 from opkit._registry.declarations.signature import alternatives
 from opkit._registry.plan import resources
 from opkit._registry.plan.problems import Problems
 from opkit._registry.plan.resource_names import parameter_names
-
-logger = get_logger("opkit.operator")
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -33,8 +29,6 @@ class ModelChooser:
     place: SourceLocation
     local: Mapping[str, Any]
     problems: Problems
-    keeps_dicts: bool
-    """Whether the functions may be written for dicts, whatever their annotations say."""
     subresource: str | None = None
     """The subresource whose requests the functions get, if they contain another kind."""
 
@@ -86,10 +80,7 @@ class ModelChooser:
         return model
 
     def _report(self, message: str) -> None:
-        if self.keeps_dicts:
-            logger.warning("%s. It receives a dict. With %s, this is an error.", message, DECLARATION)
-        else:
-            self.problems.add(self.place, message)
+        self.problems.add(self.place, message)
 
 
 def is_class_of(cls: type, resource: ResourceSelector) -> bool:
@@ -103,7 +94,7 @@ def is_class_of(cls: type, resource: ResourceSelector) -> bool:
 def _is_candidate(member: Any, part: str) -> bool:
     if part:
         return is_model(member) and not issubclass(member, dict)
-    return is_resource_class(member) and not member.__module__.startswith("kubernetes_asyncio.")
+    return is_resource_class(member)
 
 
 def _part_model(models: list[type], resource: ResourceSelector, cls: type | None, part: str) -> Any:

@@ -12,11 +12,9 @@ from opkit._core.api.marks import ANCHOR_LABEL
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.api.selector import LabelSelector
 from opkit._core.api.watch import EVERYTHING, WatchOptions
-from opkit._core.config.defaults import UNDECLARED, Defaults
 from opkit._core.config.settings import ReconcileStrategy
 from opkit._core.reconcile.retry import Retry
 from opkit._registry.declarations.declarations import FROM_SETTINGS, ClassDeclaration, FromSettings, KopfDeclaration
-from opkit._registry.declarations.dual_dicts import DualParameter
 from opkit._registry.declarations.signature import TypedArgument
 from opkit._registry.predicates.expressions import Filter
 
@@ -46,7 +44,6 @@ class Handler:
     """Whether the function is a module global, which is looked up again for each call."""
     resource_class: type | None = None
     """The class with which the decorator names the resource, if it uses one."""
-    dual: tuple[DualParameter, ...] = ()
     """The parameters that receive a dict with the attributes of a model."""
 
     def resolve(self) -> Callable[..., Any]:
@@ -400,7 +397,6 @@ class Parts:
     """The declarations of the typed classes."""
     names_kubernetes_models: bool = False
     """Whether a decorator or a parameter's annotation names a model of the `kubernetes` client."""
-    defaults: Defaults = UNDECLARED
 
     @property
     def has_webhooks(self) -> bool:

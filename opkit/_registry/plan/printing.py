@@ -16,7 +16,6 @@ from opkit._core.api.watch import WatchOptions
 from opkit._core.config.settings import WatchStrategy
 from opkit._core.reconcile.retry import Retry
 from opkit._registry.declarations.declarations import FROM_SETTINGS, FromSettings
-from opkit._registry.plan.defaults import defaults_lines
 from opkit._registry.plan.parts import (
     NAMESPACES,
     AdmissionWebhook,
@@ -51,8 +50,6 @@ def as_text(plan: Parts) -> str:
     lines += _kopf_lines(plan)
     lines += _activity_lines(plan)
     lines += _definition_lines(plan)
-    if plan.resources or plan.has_webhooks:  # hosted kopf handlers ignore the defaults
-        lines += [*defaults_lines(plan.defaults), ""]
     lines.append(_summary(plan))
     return "\n".join(lines)
 
@@ -270,7 +267,6 @@ def as_dict(plan: Parts) -> dict[str, Any]:
         "probes": [{"id": name, **_handler_dict(one)} for name, one in plan.probes],
         "permissions": [dataclasses.asdict(one) for one in plan.permissions],
         "definitions": [body["metadata"]["name"] for body in plan.definitions],
-        "defaults": dataclasses.asdict(plan.defaults),
         "notes": list(plan.notes),
         "watches": [{"resource": resource, **options._asdict()} for resource, options in watches(plan)],
         "kopf_handlers": [

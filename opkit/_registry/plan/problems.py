@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import ParamSpec, TypeVar
 
-from opkit._core.config.defaults import UNDECLARED, Defaults
 from opkit._registry.declarations.declarations import SourceLocation
 from opkit.errors import Problem
 
@@ -18,8 +17,6 @@ class Problems:
 
     def __init__(self) -> None:
         self._found: dict[Problem, None] = {}
-        self.defaults: Defaults = UNDECLARED
-        """The program's defaults, which decide whether some findings are problems or only warnings."""
 
     def add(self, place: SourceLocation, message: str) -> None:
         # A filter or name that is used twice is checked twice, but should be reported once.

@@ -10,7 +10,6 @@ from typing import Any
 from opkit._core.api.body import Body
 from opkit._crd.objects import read_object
 from opkit._registry.declarations.binding import parameters_of
-from opkit._registry.declarations.dual_dicts import DualParameter, dual_body
 from opkit._registry.declarations.signature import alternatives
 from opkit._registry.plan.model_choice import ModelChooser
 from opkit._registry.predicates.expressions import AllOf, AnyOf, Filter, FilterKind, FunctionFilter, Not, function_name
@@ -42,10 +41,7 @@ def typed_function(function: Callable[..., Any], chooser: ModelChooser, *, bodie
         if (model := chooser.choose(name, parameter.name, members)) is None:
             chooser.check_whole(name, parameter.name, members)
             continue
-        if chooser.keeps_dicts:
-            readers[position] = functools.partial(_read_dual, DualParameter(name, parameter.name, model))
-        else:
-            readers[position] = functools.partial(_read_or_none if types.NoneType in members else read_object, model)
+        readers[position] = functools.partial(_read_or_none if types.NoneType in members else read_object, model)
     if not readers:
         return function
 
@@ -54,10 +50,6 @@ def typed_function(function: Callable[..., Any], chooser: ModelChooser, *, bodie
 
     call.__name__ = name
     return call
-
-
-def _read_dual(parameter: DualParameter, body: Body) -> Any:
-    return dual_body(parameter, body, functools.partial(read_object, parameter.type, body))
 
 
 def _read_or_none(model: type, body: Body) -> Any:

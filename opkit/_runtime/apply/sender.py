@@ -18,7 +18,7 @@ from opkit._runtime.apply.state import ApplyState
 from opkit._runtime.apply.stored import read_stored
 from opkit._runtime.cache.store import WrittenBy
 from opkit._runtime.observers.child_writes import ChildWrite
-from opkit._runtime.writer.unset_fields import may_have_null, warn_of_removed_keys
+from opkit._runtime.writer.unset_fields import may_have_null
 from opkit._runtime.writer.writer import Writer, version_of
 from opkit.errors import ApiError
 
@@ -65,10 +65,7 @@ class Sender:
 
         cached = self.writer.cached_whole(request.resource, meta["name"], meta.get("namespace"))
         forms = self._forms(request.resource, manifest)
-        response = await _send_forms(forms, await forms.first(comparison, is_cached=bool(cached)), send)
-        if cached and version_of(cached[0]) != version_of(response):
-            warn_of_removed_keys(manifest, cached[0], response)
-        return response
+        return await _send_forms(forms, await forms.first(comparison, is_cached=bool(cached)), send)
 
     async def _apply(self, request: ApplyRequest, planner: Planner, comparison: CachedApply | None) -> Raw:
         if comparison is not None and (unchanged := await comparison.find_no_op(request.body)) is not None:

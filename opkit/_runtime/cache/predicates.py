@@ -5,8 +5,8 @@ The filters run in a fixed order, and the first rejection decides: the default f
 objects), the generic filter, then the filter for the event type.
 
 After a user's filter has rejected a change, or the work queue has dropped it, later changes are compared with the last
-accepted body. A filter that raises accepts the event, because an extra reconcile is cheap and a missed one is not. See
-rules 2.1 and 2.13 in the specification.
+accepted body. An event filter that raises accepts the event, because an extra reconcile is cheap and a missed one is
+not. See rules 2.1 and 2.13 in the specification.
 """
 
 from __future__ import annotations
@@ -18,7 +18,6 @@ from typing import TYPE_CHECKING
 
 from opkit._core.api.body import Body, Raw, finalizers, is_deleting, reference
 from opkit._core.api.watch import cached_metadata
-from opkit._core.config.defaults import DefaultsInEffect
 from opkit._core.config.settings import ReconcileStrategy
 from opkit._logging import get_renamed_logger
 from opkit._redaction.records import redact_record
@@ -47,6 +46,15 @@ class PredicateResult:
     """The exception of a `when=` condition, if it fails the reconcile."""
 
 
+class ConditionError(Exception):
+    """Report that a `when=` condition has raised an exception."""
+
+    def __init__(self, condition: str, error: BaseException) -> None:
+        super().__init__(condition)
+        self.condition = condition
+        self.error = error
+
+
 _ACCEPTED = PredicateResult(True, "")
 _BY_DEFAULT = PredicateResult(False, "default")
 _BY_ECHO = PredicateResult(False, "write-echo")
@@ -73,7 +81,6 @@ class FilterEvaluator:
         now: Callable[[], float],
         errors: collections.Counter[str] | None = None,
         when: Filter | None = None,
-        defaults: DefaultsInEffect | None = None,
         *,
         metadata_only: bool = False,
     ) -> None:
@@ -81,7 +88,6 @@ class FilterEvaluator:
         self.controller = controller
         self.when = when
         self._metadata_only = metadata_only
-        self._defaults = defaults or DefaultsInEffect()
         self._now = now
         self._errors = errors if errors is not None else collections.Counter()
         self._logged: dict[str, float] = {}
@@ -93,11 +99,25 @@ class FilterEvaluator:
         after = self.admits(new)
         return after.accepted or (before.error is None and after.error is not None)
 
-    def wants(self, finalizer: Finalizer, raw: Raw) -> bool:
-        """Return whether an object meets a finalizer's `when=` condition. A condition that raises counts as met."""
+    def requires(self, finalizer: Finalizer, raw: Raw) -> bool:
+        """Return whether an object meets a finalizer's `when=` condition. Raises `ConditionError`."""
         if finalizer.is_builtin:
-            return any(other.name in finalizers(raw) or self.wants(other, raw) for other in finalizer.accompanies)
-        return self.run((finalizer.when, (self._visible(raw),))).accepted
+            return any(other.name in finalizers(raw) or self.requires(other, raw) for other in finalizer.accompanies)
+        result = self._evaluate(finalizer.when, raw)
+        if result.error is not None:
+            raise ConditionError(f"when={result.by} of the finalizer {finalizer.name}", result.error)
+        return result.accepted
+
+    def may_require(self, finalizer: Finalizer, raw: Raw) -> bool:
+        """Return whether a finalizer's `when=` condition is true or raises. That needs a run, but allows no cleanup."""
+        try:
+            return self.requires(finalizer, raw)
+        except ConditionError:
+            return True
+
+    def raises(self, finalizer: Finalizer, raw: Raw) -> bool:
+        """Return whether a finalizer's `when=` condition fails the runs of an object."""
+        return finalizer.name not in finalizers(raw) and self._evaluate(finalizer.when, raw).error is not None
 
     def _visible(self, raw: Raw) -> Raw:
         """Return the cached part of an object, so that a condition has the same result for an API response."""
@@ -105,23 +125,19 @@ class FilterEvaluator:
 
     def admits(self, raw: Raw) -> PredicateResult:
         """Evaluate the controller's `when=` condition, which an object must meet to be reconciled."""
-        if self.when is None:
+        return self._evaluate(self.when, raw)
+
+    def _evaluate(self, condition: Filter | None, raw: Raw) -> PredicateResult:
+        if condition is None:
             return _ACCEPTED
-        runs_anyway = self._defaults.values.runs_if_when_raises
         try:
-            decision = self.when.decide(Body.of(self._visible(raw)))
+            decision = condition.decide(Body.of(self._visible(raw)))
         except RecursionError as error:  # too deep to copy
-            return _ACCEPTED if runs_anyway else PredicateResult(False, str(self.when), error)
+            return PredicateResult(False, str(condition), error)
         if decision.error is None:
             return _ACCEPTED if decision.accepted else PredicateResult(False, str(decision.by))
-        name = str(decision.by)
-        if not runs_anyway:
-            self._errors[name] += 1  # the failed reconcile logs it
-            return PredicateResult(False, name, decision.error)
-        goal = "keep the handler from running for such an object"
-        advice = self._defaults.advise_once("runs_if_when_raises", goal=goal, option="make when= return False for it")
-        self._report(name, decision.error, raw, advice)
-        return _ACCEPTED
+        self._errors[str(decision.by)] += 1  # the failed reconcile logs it
+        return PredicateResult(False, str(decision.by), decision.error)
 
     def run(
         self, *checks: tuple[Filter | None, tuple[Raw, ...]], final_state_unknown: bool | None = None
@@ -143,18 +159,17 @@ class FilterEvaluator:
                 return PredicateResult(False, str(decision.by))
         return _ACCEPTED
 
-    def _report(self, name: str, error: BaseException, raw: Raw, advice: str = "") -> None:
+    def _report(self, name: str, error: BaseException, raw: Raw) -> None:
         self._errors[name] += 1
         now = self._now()
-        if not advice and now - self._logged.get(name, -_ERROR_LOG_INTERVAL) < _ERROR_LOG_INTERVAL:
+        if now - self._logged.get(name, -_ERROR_LOG_INTERVAL) < _ERROR_LOG_INTERVAL:
             return
         self._logged[name] = now
         logger.error(
-            "Filter %s of %s raised an exception for %s, so the event is accepted. %s",
+            "Filter %s of %s raised an exception for %s, so the event is accepted. Filters must handle missing fields.",
             name,
             self.controller,
             reference(raw),
-            f"Filters must handle missing fields. {advice}".rstrip(),
             exc_info=error,
         )
 
@@ -246,7 +261,7 @@ class PredicateChain:
         if self._ours and is_deleting(new) and self._inherited(new) and not self._inherited(old):
             return _ACCEPTED
         if self._default_filters:
-            wanted = self._required_finalizers(new) if self._conditional else self._always
+            wanted = self._required_finalizers(new, old) if self._conditional else self._always
             if self._on_demand:
                 wanted += tuple(name for name in self._on_demand if name in finalizers(old))
             if not self._accepts(new, old, wanted) and not self._evaluator.ends_pause(new, old):
@@ -266,14 +281,14 @@ class PredicateChain:
         """
         return is_deleting(raw) and (not self._ours.isdisjoint(finalizers(raw)) or bool(self._inherited(raw)))
 
-    def _required_finalizers(self, raw: Raw) -> tuple[str, ...]:
-        """
-        Return the names of this operator's finalizers that an object should have, according to their `when=`
-        conditions.
-        """
-        if is_deleting(raw):
+    def _required_finalizers(self, new: Raw, old: Raw) -> tuple[str, ...]:
+        """Return the names of the finalizers whose absence needs a run, as does an edit that may repair a `when=`."""
+        if is_deleting(new):
             return self._always
-        return self._always + tuple(one.name for one in self._conditional if self._evaluator.wants(one, raw))
+        evaluator = self._evaluator
+        return self._always + tuple(
+            one.name for one in self._conditional if evaluator.may_require(one, new) or evaluator.raises(one, old)
+        )
 
     def seen(self, uid: str) -> None:
         """Forget an object's filtered-out and dropped changes, because a reconcile is about to see its newest body."""

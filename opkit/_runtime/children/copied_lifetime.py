@@ -52,7 +52,7 @@ async def remove_applied_finalizers(
     executor: Executor, resource: Resource, manifest: Raw, listed: Collection[str], manager: str
 ) -> None:
     """
-    Remove the finalizers that a handler has `listed`, that are now left out, and that an earlier release has applied.
+    Remove the finalizers that a handler has `listed`, that are now left out, and that its field manager has stored.
 
     The apply would remove the whole list, including those that admission has added, such as a claim's protection.
     """

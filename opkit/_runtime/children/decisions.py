@@ -8,7 +8,7 @@ from collections.abc import Collection
 from typing import NamedTuple
 
 from opkit._core.api.children import obsolete_label_value
-from opkit._runtime.children.marks import RELEASED, RETAINED, UNDECLARED_RULES, Marks, OwnershipRules, Relation
+from opkit._runtime.children.marks import RELEASED, RETAINED, Marks, Relation
 
 _SAME_NAME = (Relation.OWNER, Relation.PREDECESSOR)
 
@@ -43,14 +43,13 @@ class ChildOptions(NamedTuple):
     is_cross_namespace: bool = False
     controls: bool = True
     """Whether the owner is to be the controlling one."""
-    rules: OwnershipRules = UNDECLARED_RULES
 
     @property
     def needs_marks_to_adopt(self) -> bool:
         """Return whether an existing object needs the marks in order to be adopted."""
         if self.adopt is not None:
             return not self.adopt
-        return self.holds_data or self.is_create_only or (self.controls and not self.rules.adopts_existing)
+        return self.holds_data or self.is_create_only or self.controls
 
     @property
     def usual_action(self) -> WriteAction:
@@ -68,8 +67,7 @@ def decide_write(marks: Marks, options: ChildOptions, is_terminating: bool | Non
     else:
         is_attached = marks.has_reference and (marks.controller is Relation.OWNER or not options.controls)
         is_ours = is_attached or marks.synced_for in _SAME_NAME or marks.controller in _SAME_NAME
-    requires_ownership_record = options.adopt is False or not options.rules.adopts_existing
-    if not is_ours or (marks.may_be_other_kind and requires_ownership_record):
+    if not is_ours or marks.may_be_other_kind:
         return _decide_foreign(marks, options, is_terminating)
     if _stays_kept(marks, options):
         return WriteAction.RELEASE
@@ -81,7 +79,7 @@ def decide_write(marks: Marks, options: ChildOptions, is_terminating: bool | Non
 def _decide_foreign(marks: Marks, options: ChildOptions, is_terminating: bool | None) -> WriteAction:
     if options.is_cross_namespace or options.adopt is False:
         return WriteAction.REJECT
-    if not (options.adopt or options.rules.adopts_existing or marks.is_applied_without_marks):
+    if not (options.adopt or marks.is_applied_without_marks):
         return WriteAction.REJECT
     if marks.is_from_other_namespace and options.controls and not options.adopt:
         return WriteAction.REJECT
@@ -132,7 +130,7 @@ def _decide_detached(marks: Marks, options: ChildOptions, is_terminating: bool |
 
 def _may_be_released(marks: Marks, options: ChildOptions) -> bool:
     """Return whether an unowned child may have been released, as opposed to restored or orphaned."""
-    if marks.is_origin_reverted and options.rules.records_origin:
+    if marks.is_origin_reverted:
         return True  # the rollback may have removed a user's `opkit/keep`, which holds even with `adopt=True`
     has_lost_reference = marks.synced_for is Relation.OWNER and (marks.is_origin_reverted or not marks.is_restored)
     return options.needs_marks_to_adopt and has_lost_reference
@@ -149,12 +147,14 @@ def is_origin_evidence(marks: Marks, action: WriteAction) -> bool:
 
 
 def needs_origin(marks: Marks, action: WriteAction) -> bool:
-    """Return whether `cluster.apply` writes `opkit/origin` to an existing child. None is rewritten only to add it."""
+    """Return whether `cluster.apply` writes `opkit/origin` to an existing child."""
     if action is WriteAction.USE or is_origin_evidence(marks, action):
         return False
     if marks.group is not None:  # `sync` maintains the annotation, but an apply under its field manager would remove it
         return marks.is_origin_applied
-    return action is not WriteAction.OWN or marks.synced_for is not Relation.NONE
+    # Two operators that apply to one child would replace each other's origin in every run.
+    is_other_operators = marks.provenance is not None and marks.synced_for is Relation.NONE
+    return not (action is WriteAction.OWN and is_other_operators)
 
 
 class PruneAction(enum.Enum):

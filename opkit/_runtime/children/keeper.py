@@ -125,7 +125,8 @@ class Keeper:
         """Return a child's marks for one owner, and the changes that it needs."""
         # A restored child has the UID of an earlier object with that name.
         owner = {**named, "metadata": {**metadata(stored or presumed_owner(child)), **metadata(named)}}
-        marks = read_marks(child, self.state.author.operator, owner, self.state.rules, self.selector.field_manager)
+        operator, manager = self.state.author.operator, self.selector.field_manager
+        marks = read_marks(child, operator, owner, manager, recognizes_clones=True)
         return marks, needed_changes(child, owner, marks, self.state, is_cached=is_cached)
 
     async def _read_owner(self, named: Raw) -> Raw | None:

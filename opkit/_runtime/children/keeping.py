@@ -54,7 +54,7 @@ def needed_changes(child: Raw, owner: Raw, marks: Marks, state: ChildrenState, *
     if marks.keep is not None and marks.has_reference and not is_deleting(child):
         changes = _releasing_changes(child, owner, marks, state.author.operator)
     elif marks.installation not in (None, state.author.installation):
-        return {}  # that installation may run a release that would undo a repair
+        return {}  # that installation may undo a repair
     if is_set_by_user(marks.keep) and not is_deleting(child):
         remaining = changes.get("ownerReferences", references_of(child)) or ()
         foreign = [other for other in remaining if not _is_written_by(state.author.operator, child, other)]

@@ -1,7 +1,7 @@
 """
 Read the marks by which opkit recognizes a child (invariant 6).
 
-`read_marks` interprets them for each write and deletion, including those of earlier releases. The annotation
+`read_marks` interprets them for each write and deletion, in every stored format. The annotation
 `opkit/origin` identifies a child by names, which a restore keeps. UIDs and `managedFields` only add to that.
 """
 
@@ -23,7 +23,6 @@ from opkit._core.api.marks import (
 )
 from opkit._core.api.owner_references import controller_of, has_same_name, qualified_kind, reference_to, references_of
 from opkit._core.api.resource import Resource
-from opkit._core.config.defaults import UNDECLARED, Defaults
 from opkit._kubemodel import field_sets
 from opkit._runtime.apply.restorers import PROVENANCE_PATH
 from opkit._runtime.writer.field_managers import (
@@ -49,22 +48,6 @@ class Relation(enum.Enum):
     PREDECESSOR = enum.auto()
     """An object with the owner's API group, kind, namespace and name but not its UID, or a cloned owner's original."""
     OTHER = enum.auto()
-
-
-class OwnershipRules(NamedTuple):
-    """Hold the options that decide which existing objects are an owner's children. `Defaults` describes each."""
-
-    adopts_existing: bool
-    records_origin: bool
-    recognizes_clones: bool
-
-    @classmethod
-    def of(cls, defaults: Defaults) -> OwnershipRules:
-        """Return the rules that a set of defaults selects."""
-        return cls(defaults.adopts_existing, defaults.records_origin, defaults.recognizes_clones)
-
-
-UNDECLARED_RULES = OwnershipRules.of(UNDECLARED)
 
 
 class Provenance(NamedTuple):
@@ -120,17 +103,15 @@ class Marks:
     """Whether the operator has applied it before, without recording an owner."""
 
 
-def read_marks(
-    live: Raw, operator: str, owner: Raw, rules: OwnershipRules = UNDECLARED_RULES, manager: str = ""
-) -> Marks:
+def read_marks(live: Raw, operator: str, owner: Raw, manager: str = "", *, recognizes_clones: bool = False) -> Marks:
     """
     Read an object's marks. Those of a cached body, which lacks `managedFields`, never justify a deletion.
 
-    The rules and the field manager matter only for a write. Pruning relies on nothing that they add.
+    The field manager and `recognizes_clones` matter only for a write. Pruning relies on nothing that they add.
     """
     provenance = _provenance_of(live)
     is_copy = provenance is None and annotation_of(live, PROVENANCE_ANNOTATION) is not None
-    if is_copy and rules.recognizes_clones:
+    if is_copy and recognizes_clones:
         provenance = _provenance_of_clone(live, operator, owner)
     marks = Marks(
         controller=_relation_of_reference(controller_of(live), owner),
@@ -147,8 +128,8 @@ def read_marks(
         if provenance is not None or not is_copy:
             _add_own_applies(marks, live, operator, manager)
     if provenance is None:
-        if not (is_copy and rules.recognizes_clones and marks.controller is Relation.NONE):
-            marks.synced_for = _synced_by_earlier_release(marks, live, owner)
+        if not (is_copy and marks.controller is Relation.NONE):
+            marks.synced_for = _relation_of_group_label(marks, live, owner)
         return marks
     recorded = _relation_of_provenance(provenance, live, owner)
     marks.is_from_other_namespace = provenance.owner.count("/") > 1
@@ -161,8 +142,7 @@ def read_marks(
             )
         if not marks.is_from_other_namespace and marks.keep is None:
             marks.keep = RETAINED  # nothing else has the label where a reference is possible
-    has_second_mark = marks.group or marks.keep is not None or marks.is_from_other_namespace or marks.has_reference
-    if provenance.operator == operator and (has_second_mark or rules.records_origin):
+    if provenance.operator == operator:
         marks.synced_for = recorded
     return marks
 
@@ -280,8 +260,8 @@ def _ours(managers: set[str], operator: str, manager: str) -> frozenset[str]:
     return frozenset(name for name in managers if name.startswith(f"{operator}/") or (manager and name == manager))
 
 
-def _synced_by_earlier_release(marks: Marks, live: Raw, owner: Raw) -> Relation:
-    """Return the owner of a child that has only a group label, as most had up to 0.2.0."""
+def _relation_of_group_label(marks: Marks, live: Raw, owner: Raw) -> Relation:
+    """Return the owner of a child that is stored with `opkit/group`, but without `opkit/origin`."""
     is_copy = marks.is_restored or annotation_of(live, PROVENANCE_ANNOTATION) is not None
     if marks.group is None or (is_copy and not marks.synced_by):
         return Relation.NONE

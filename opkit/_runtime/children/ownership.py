@@ -69,11 +69,11 @@ class Ownership:
     @property
     def may_record_origin(self) -> bool:
         """Return whether this is a `cluster.apply` whose child needs `opkit/origin` to be adopted after a restore."""
-        return self.options.group is None and self.options.controls and self.options.rules.records_origin
+        return self.options.group is None and self.options.controls
 
     def marks_of(self, child: Raw, operator: str) -> Marks:
         """Read the marks of a stored child."""
-        marks = read_marks(child, operator, self.owner, self.options.rules, self.manager)
+        marks = read_marks(child, operator, self.owner, self.manager, recognizes_clones=True)
         if would_undo_users_keep(marks, self.options):
             marks.keep = KEPT  # unlike its field manager, this value shows in the cache and in a backup
         return marks
@@ -112,7 +112,7 @@ class Ownership:
     def marked(self, manifest: Raw, action: WriteAction, stored: Raw | None, keep: str | None = None) -> Raw:
         """Return a manifest with the marks for an action. `keep` is the stored value of `opkit/keep`."""
         meta = dict(manifest["metadata"])
-        for part, wanted in self._marks(manifest, action, stored, keep).items():
+        for part, wanted in self._marks(manifest, action, keep).items():
             if wanted and isinstance(given := meta.get(part) or {}, dict):  # the server reports another type
                 values = meta[part] = given | wanted
                 for key, value in wanted.items():
@@ -133,7 +133,7 @@ class Ownership:
         is_marked = marks.group is not None or marks.keep is not None or self.options.is_cross_namespace
         if not is_marked and action in _OWNING and not (action is WriteAction.ADOPT and self.options.adopt):
             return changes  # a child that `sync` did not write stays unlabeled, and so is never pruned
-        for part, wanted in self._marks(live, action, live, marks.keep).items():
+        for part, wanted in self._marks(live, action, marks.keep).items():
             stored = metadata(live).get(part) or {}
             if changed := {key: value for key, value in wanted.items() if stored.get(key) != value}:
                 changes[part] = changed
@@ -175,7 +175,7 @@ class Ownership:
             return list(references_of(child))
         return [other for other in references_of(child) if not has_same_name(other, self.reference)]
 
-    def _marks(self, child: Raw, action: WriteAction, stored: Raw | None, keep: str | None) -> dict[str, _Values]:
+    def _marks(self, child: Raw, action: WriteAction, keep: str | None) -> dict[str, _Values]:
         options = self.options
         if action in _OWNING:
             keep = None
@@ -196,19 +196,12 @@ class Ownership:
             INSTALLATION_LABEL: self.author.installation,
             OWNER_LABEL: uid if has_owner_label else None,
         }
-        origin = self.origin_of(child, uid)
-        # An owner reference has the API group too, so such a child is not rewritten only to add it.
-        omits_kind = action is WriteAction.OWN and not has_owner_label and _has_only_origin(stored or {}, origin)
-        kind = None if omits_kind else qualified_kind(self.owner)
-        annotations = {PROVENANCE_ANNOTATION: origin, OWNER_KIND_ANNOTATION: kind, KEEP_ANNOTATION: keep}
+        annotations = {
+            PROVENANCE_ANNOTATION: self.origin_of(child, uid),
+            OWNER_KIND_ANNOTATION: qualified_kind(self.owner),
+            KEEP_ANNOTATION: keep,
+        }
         return {"labels": labels, "annotations": annotations}
-
-
-def _has_only_origin(stored: Raw, origin: str) -> bool:
-    """Return whether a child has this origin without its owner's kind, as releases up to 0.3.0 wrote it."""
-    return (
-        annotation_of(stored, OWNER_KIND_ANNOTATION) is None and annotation_of(stored, PROVENANCE_ANNOTATION) == origin
-    )
 
 
 def has_same_marks(manifest: Raw, cached: Raw) -> bool:

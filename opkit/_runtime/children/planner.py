@@ -13,7 +13,7 @@ from collections.abc import Sequence
 
 from opkit._core.api.body import Raw, identity, is_deleting, metadata
 from opkit._core.api.children import annotation_of, is_kept
-from opkit._core.api.marks import KEEP_ANNOTATION, OWNER_KIND_ANNOTATION, OWNER_LABEL
+from opkit._core.api.marks import KEEP_ANNOTATION, OWNER_LABEL
 from opkit._core.api.owner_references import has_same_name, reference_to, references_of
 from opkit._core.api.protocol import ClusterApi, optional_request
 from opkit._kubemodel.field_sets import FieldPath, path_of
@@ -26,7 +26,7 @@ from opkit._runtime.children.inherited import extended_options, with_opt_out
 from opkit._runtime.children.marks import Marks
 from opkit._runtime.children.owner_changes import check_unchanged
 from opkit._runtime.children.ownership import ORIGIN_KEYS, Ownership
-from opkit._runtime.children.reports import advise, describe, rejection
+from opkit._runtime.children.reports import describe, rejection
 from opkit._runtime.children.state import ChildrenState
 from opkit._runtime.children.targets import HandledObject, selector_of_kind
 from opkit._runtime.writer.field_managers import owner_path
@@ -64,7 +64,7 @@ class ChildPlanner(Planner):
             return Attempt(self.ownership.with_origin(manifest), IF_ABSENT)
         if known.owner_uid != self.ownership.reference["uid"] or self.ownership.options.is_retained:
             return None
-        body = self.ownership.with_origin(manifest) if known.has_origin else _without_owner_kind(manifest)
+        body = self.ownership.with_origin(manifest) if known.has_origin else manifest
         return Attempt(body, known.precondition)
 
     async def plan(self, request: ApplyRequest, live: Raw | None) -> Attempt:
@@ -115,8 +115,7 @@ class ChildPlanner(Planner):
 
     def report(self, action: WriteAction, live: Raw, marks: Marks) -> None:
         """Tell the user about the decision on an existing object. Raises `AlreadyOwned` if it is rejected."""
-        advice = advise(self.state.defaults, action, live, self.ownership, self.state.author.operator)
-        self.state.reports.listed(action, live, marks, self.ownership, advice)
+        self.state.reports.listed(action, live, marks, self.ownership)
         if action is WriteAction.REJECT:
             raise rejection(live, marks, self.ownership)
 
@@ -155,15 +154,6 @@ class TrackedPlanner(Planner):
             attempt.body = with_opt_out(request.body, self.source, live)
             attempt.obsolete = extended_options(live or {}, attempt.body, self.source)
         return attempt
-
-
-def _without_owner_kind(manifest: Raw) -> Raw:
-    """Return a manifest that does not rewrite an older child only to add its owner's kind."""
-    if annotation_of(manifest, OWNER_KIND_ANNOTATION) is None:
-        return manifest
-    meta = manifest["metadata"]
-    annotations = {key: value for key, value in meta["annotations"].items() if key != OWNER_KIND_ANNOTATION}
-    return {**manifest, "metadata": {**meta, "annotations": annotations}}
 
 
 def _obsolete_marks(live: Raw, body: Raw, ownership: Ownership) -> list[FieldPath]:

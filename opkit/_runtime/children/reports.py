@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import dataclasses
 import shlex
 from collections.abc import Callable, Iterator
 
@@ -21,11 +20,10 @@ from opkit._core.api.owner_references import AlreadyTaken, already_owned, contro
 from opkit._core.api.resource import Resource
 from opkit._core.api.tool_marks import APPLY_SET_LABEL
 from opkit._core.bounded_dict import BoundedDict
-from opkit._core.config.defaults import NEWEST, DefaultsInEffect
 from opkit._core.safe_text import escape_line
 from opkit._logging import get_logger
-from opkit._runtime.children.decisions import PruneAction, WriteAction, decide_write
-from opkit._runtime.children.marks import RELEASED, Marks, OwnershipRules, Relation
+from opkit._runtime.children.decisions import PruneAction, WriteAction
+from opkit._runtime.children.marks import RELEASED, Marks, Relation
 from opkit._runtime.children.ownership import Ownership
 from opkit._runtime.children.retention import HELM_POLICY_ANNOTATION
 from opkit._runtime.resource.foreign_finalizers import edit_command
@@ -65,7 +63,7 @@ def rejection(live: Raw, marks: Marks, ownership: Ownership) -> AlreadyOwned:
         detail += ". adopt=True does not apply to other namespaces or to cluster-scoped children"
         if marks.provenance is None and marks.controller is not Relation.OTHER:
             detail += f". If it is this owner's, and may be deleted with that, run: {_annotate_command(live, mark)}"
-    elif ownership.options.rules.records_origin and marks.provenance is None and marks.controller is Relation.NONE:
+    elif marks.provenance is None and marks.controller is Relation.NONE:
         detail += f". If it is this owner's, as after kubectl replace, annotate it with {mark}"
     return AlreadyTaken(f"{describe(live)} already exists, and {detail}", details={"name": metadata(live).get("name")})
 
@@ -87,24 +85,6 @@ def _recorded_owner(live: Raw, marks: Marks, owner: Raw) -> str:
     qualified = annotation_of(live, OWNER_KIND_ANNOTATION) or kind
     is_other_group = kind == owner.get("kind") and qualified != qualified_kind(owner)
     return escape_line(f"{qualified if is_other_group else kind} {name}"[:400])
-
-
-def advise(defaults: DefaultsInEffect, action: WriteAction, live: Raw, ownership: Ownership, operator: str) -> str:
-    """Return how to get the result of the newest defaults, the first time that it differs from an action."""
-    if action is WriteAction.OWN or defaults.values is NEWEST:
-        return ""
-    newer = dataclasses.replace(ownership, options=ownership.options._replace(rules=OwnershipRules.of(NEWEST)))
-    marks = newer.marks_of(live, operator)
-    newer_action = decide_write(marks, newer.options, is_deleting(ownership.owner))
-    if newer_action is action:
-        return ""
-    if marks.provenance != ownership.marks_of(live, operator).provenance:
-        goal = "let an owner keep the children that were restored with it into another namespace"
-        option = "delete the restored child" if ownership.options.is_cross_namespace else "pass adopt=True"
-        return defaults.advise_once("recognizes_clones", goal=goal, option=option)
-    goal = "get AlreadyOwned for such an object" if newer_action is WriteAction.REJECT else "leave such a child unowned"
-    option = f"pass adopt=False to {_method(ownership)}(); adopt=True allows adoptions"
-    return defaults.advise_once("adopts_existing", goal=goal, option=option) if ownership.options.adopt is None else ""
 
 
 def _method(ownership: Ownership) -> str:
@@ -201,13 +181,10 @@ class Reports:
             f"{describe(owner)}, or when it is no longer listed. To keep it, wrap it in opkit.retain().",
         )
 
-    def listed(self, action: WriteAction, live: Raw, marks: Marks, ownership: Ownership, advice: str) -> None:
-        """Warn about a listed object that gets no owner, or about which there is advice."""
+    def listed(self, action: WriteAction, live: Raw, marks: Marks, ownership: Ownership) -> None:
+        """Warn about a listed object that gets no owner."""
         if not is_deleting(ownership.owner) and (text := _why_unowned(action, marks, ownership)):
-            self._warn(live, text, advice)
-        elif advice:
-            result = "is adopted" if action in (WriteAction.ADOPT, WriteAction.RETAIN) else "is not adopted"
-            self._warn(live, f"already exists, and {result} by {describe(ownership.owner)}.", advice)
+            self._warn(live, text)
 
     def unlisted(self, action: PruneAction, live: Raw, marks: Marks, owner: Raw, installation: str | None) -> None:
         """Warn about an unlisted child that is kept because it may be someone else's."""
@@ -316,9 +293,9 @@ class Reports:
         """Forget the warnings about a deleted object."""
         self._warned.pop(uid, None)
 
-    def _warn(self, live: Raw, text: str, advice: str = "") -> None:
+    def _warn(self, live: Raw, text: str) -> None:
         if self._is_new(identity(live), text):
-            logger.warning("%s %s", describe(live), f"{text} {advice}".rstrip())
+            logger.warning("%s %s", describe(live), text)
 
     def _is_new(self, subject: str, text: str) -> bool:
         warned = self._warned.setdefault(subject, set())

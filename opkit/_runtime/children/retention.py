@@ -6,11 +6,7 @@ from collections.abc import Mapping
 
 from opkit._core.api.body import Raw
 from opkit._core.api.children import annotation_of, group_of, is_kept
-from opkit._core.config.defaults import DefaultsInEffect
-from opkit._logging import get_logger
 from opkit._runtime.children.decisions import ChildOptions
-
-logger = get_logger("opkit.objects")
 
 ChildKey = tuple[tuple[str, str], str | None, str]
 """The identity of a child in all API versions: its group and plural, its namespace and its name."""
@@ -36,15 +32,16 @@ class Retention:
         self._losses: dict[ChildKey, str] = {}
         """For each Namespace and CRD of a retained child, what its deletion would do."""
 
-    def add(self, listed: _Children, earlier: _Children, defaults: DefaultsInEffect) -> None:
-        """Record a group. Raise `ValueError`, or warn with older defaults, if it contradicts `opkit.retain`."""
+    def add(self, listed: _Children, earlier: _Children) -> None:
+        """Record a group. Raises `ValueError` if it contradicts `opkit.retain`."""
         losses = _find_losses(listed)
         if not (losses or self._losses):
             return
         for container in (*losses, *(key for key in listed if key in self._losses)):
             options = listed.get(container) or earlier.get(container)
             if options is not None and not options.is_retained:
-                _report(losses.get(container) or self._losses[container], defaults)
+                loss = losses.get(container) or self._losses[container]
+                raise ValueError(f"cluster.sync(): {loss}; wrap that in opkit.retain too")
         self._losses |= losses
 
 
@@ -57,11 +54,3 @@ def _find_losses(children: _Children) -> dict[ChildKey, str]:
         for kind, key in containers.items():
             losses.setdefault(key, f"{plural}/{name} is retained, but would be deleted with its {kind} {key[2]}")
     return losses
-
-
-def _report(loss: str, defaults: DefaultsInEffect) -> None:
-    fix = "wrap that in opkit.retain too"
-    if not defaults.values.allows_ineffective_retain:
-        raise ValueError(f"cluster.sync(): {loss}; {fix}")
-    if advice := defaults.advise_once("allows_ineffective_retain", goal="rule out this loss", option=fix):
-        logger.warning("cluster.sync(): %s. %s", loss, advice)

@@ -9,11 +9,10 @@ from typing import NamedTuple
 
 from opkit._core.api.body import Raw, identity, is_deleting
 from opkit._core.api.resource import Resource
-from opkit._core.config.defaults import DefaultsInEffect
 from opkit._core.config.switches import Switches
 from opkit._runtime.apply.state import ApplyState, bounded, name_key
 from opkit._runtime.children.lifetimes import Lifetime
-from opkit._runtime.children.marks import UNDECLARED_RULES, Marks, OwnershipRules
+from opkit._runtime.children.marks import Marks
 from opkit._runtime.children.own_finalizers import OwnFinalizers
 from opkit._runtime.children.ownership import Author
 from opkit._runtime.children.reports import Reports
@@ -35,8 +34,6 @@ class ChildrenState:
 
     applies: ApplyState
     author: Author = dataclasses.field(default_factory=Author)
-    defaults: DefaultsInEffect = dataclasses.field(default_factory=DefaultsInEffect)
-    rules: OwnershipRules = UNDECLARED_RULES
     now: Callable[[], float] = time.monotonic
     switches: Switches = dataclasses.field(default_factory=Switches)
     namespace_patterns: Collection[str] = ()

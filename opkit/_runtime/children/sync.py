@@ -239,7 +239,7 @@ class ChildSync:
         if traits not in self._ownerships:
             # All children of a cluster-scoped object are outside its namespace.
             is_strict = adopt is None and parent.crosses_namespaces and not parent.resource.namespaced
-            options = ChildOptions(label, False if is_strict else adopt, *traits, rules=self._state.rules)
+            options = ChildOptions(label, False if is_strict else adopt, *traits)
             ownership = Ownership(parent.raw, self._reference, options, self._state.author, parent.manager)
             self._ownerships[traits] = ownership
         return self._ownerships[traits]
@@ -341,7 +341,7 @@ class ChildSync:
                     f"cluster.sync(): {_describe(child)} is listed twice in this run; remove or rename one"
                 )
             listed[key] = child.ownership.options
-        self._synced.retention.add(listed, self._synced.children, self._state.defaults)
+        self._synced.retention.add(listed, self._synced.children)
         self._synced.groups.add(group)
         self._synced.children |= listed
 

@@ -11,7 +11,7 @@ from opkit._core.api.body import Raw, is_deleting, metadata
 from opkit._core.api.conditions import are_changed, were_read
 from opkit._core.api.resource import TrackedResource
 from opkit._core.api.watch import MetadataBody, cached_metadata
-from opkit._core.config.settings import Settings
+from opkit._core.config.settings import DEFAULT_TIMEOUT, Settings
 from opkit._core.counters import ControllerCounters
 from opkit._core.reconcile.report import Call, Outcome, Report, Subject, failed_request, skipped
 from opkit._core.reconcile.results import LONGEST_DELAY, Result, success
@@ -21,7 +21,7 @@ from opkit._leaderelection.leader_state import LeaderState
 from opkit._redaction.text import handling, redact
 from opkit._registry.declarations.declarations import FromSettings
 from opkit._registry.plan.parts import ControllerPlan, Handler
-from opkit._runtime.cache.predicates import FilterEvaluator
+from opkit._runtime.cache.predicates import ConditionError, FilterEvaluator
 from opkit._runtime.children.collector_wait import CollectorWait
 from opkit._runtime.controller.results import Results
 from opkit._runtime.handlers.failures import describe_failure, split_throttled
@@ -79,7 +79,7 @@ class HandlerCalls:
         self._clock = clock
         self._status_warnings = StatusWarnings()
         self._timeout = settings.reconcile.timeout if isinstance(plan.timeout, FromSettings) else plan.timeout
-        self._has_default_timeout = isinstance(plan.timeout, FromSettings) and settings.reconcile._has_default_timeout
+        self._has_default_timeout = self._timeout == DEFAULT_TIMEOUT
         self._on_call = observer.on_call if observer.wants("on_call") else None
 
     async def reconcile(self, raw: Raw, request: Request, collector_wait: CollectorWait | None = None) -> Report:
@@ -122,12 +122,17 @@ class HandlerCalls:
             return None
         if (error := result.error) is None:
             return Report(Outcome.SKIPPED, why=f"filtered out by {result.by}", filtered_by=result.by)
-        report = _failed(error, f"when={result.by} raised {describe_failure(error, raw)}; the handler was not called")
+        return self.failed_condition(ConditionError(f"when={result.by}", error), raw, request)
+
+    def failed_condition(self, failure: ConditionError, raw: Raw, request: Request) -> Report:
+        """Return the report of a run that calls no handler, because a `when=` condition has raised an exception."""
+        why = f"{failure.condition} raised {describe_failure(failure.error, raw)}; the handler was not called"
+        report = _failed(failure.error, why)
         report.handler = self._plan.reconcile.name
         report.subject = _subject(self._make_run(raw, request))
         return report
 
-    async def finalize(self, handler: Handler, raw: Raw, request: Request, *, waits_for_collector: bool) -> Report:
+    async def finalize(self, handler: Handler, raw: Raw, request: Request) -> Report:
         """
         Call the handler of a finalizer. If it calls `requeue()`, the report asks for another call.
 
@@ -138,7 +143,7 @@ class HandlerCalls:
         try:
             await self._secondaries.prepare(raw, handler)
             run = self._make_run(raw, request)
-            if waits_for_collector:
+            if is_deleting(raw):
                 run.collector_wait = CollectorWait(self._resource.current, raw)
             report = await self._call(handler, run, request.key)
         finally:

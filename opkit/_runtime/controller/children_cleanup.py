@@ -54,7 +54,7 @@ class ChildrenCleanup:
         has_succeeded = report.outcome is Outcome.SUCCESS
         with self._tools.cross_namespace_children(self._finalizer.handler, raw) as children:
             children.end_run(has_succeeded=has_succeeded)
-            if self._filters.wants(self._finalizer, raw):
+            if self._filters.may_require(self._finalizer, raw):
                 return
             try:
                 if self._finalizer.name in finalizers(raw):

@@ -9,12 +9,13 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from opkit._core.api.body import Raw, is_deleting
+from opkit._core.api.body import Raw, finalizers, is_deleting
 from opkit._core.api.resource import TrackedResource
 from opkit._core.api.watch import has_only_metadata
 from opkit._core.reconcile.report import Outcome, Report, failed_request, skipped
 from opkit._core.reconcile.results import success
 from opkit._registry.plan.parts import Finalizer
+from opkit._runtime.cache.predicates import ConditionError
 from opkit._runtime.controller.calls import HandlerCalls
 from opkit._runtime.controller.children_cleanup import ChildrenCleanup
 from opkit._runtime.controller.results import Results
@@ -90,12 +91,20 @@ class FinalizerCalls:
         together with the error condition.
         """
         report = skipped("being deleted, and has none of our finalizers")
-        pending = self._finalizers.pending(raw)
+        received, pending = raw, self._finalizers.pending(raw)
         if pending and (waiting := await self._wait_if_in_use(raw)) is not None:
             return waiting
         for finalizer in pending:
             if only is not None and finalizer.name not in only:
                 continue
+            if finalizer.name not in finalizers(received):
+                try:  # either body may have made it pending
+                    self._selector.filters.requires(finalizer, received)
+                    self._selector.filters.requires(finalizer, raw)
+                except ConditionError as failure:
+                    report = self._calls.failed_condition(failure, raw, request)
+                    report.finalizing = True
+                    return report
             if self._selector.store.metadata_only and has_only_metadata(raw):
                 try:  # a cleanup must not take an uncached spec for an empty one
                     raw = await self._writer.refresh(self._resource.current, raw)
@@ -142,11 +151,9 @@ class FinalizerCalls:
     async def _finalize_one(self, finalizer: Finalizer, raw: Raw, request: Request, is_settled: bool) -> Report:
         if self._finalizers.has_succeeded(raw, finalizer.name):
             return skipped(f"{finalizer.name} has succeeded already")
-        node = Node(self._resource.current, raw)
-        may_wait = is_deleting(raw) and self._wait_reports.may_wait_for_collector(node)
-        report = await self._calls.finalize(finalizer.handler, raw, request, waits_for_collector=may_wait)
+        report = await self._calls.finalize(finalizer.handler, raw, request)
         if report.outcome is Outcome.SKIPPED:
-            self._wait_reports.report_collector(node, report.why)
+            self._wait_reports.report_collector(Node(self._resource.current, raw), report.why)
             report.result = success(_FALLBACK_RECHECK if self._selection.is_wanted(raw) else _RECHECK)
         if not (is_settled and self._has_error_condition and report.outcome is Outcome.FAILURE):
             await self._results.send_now(report)

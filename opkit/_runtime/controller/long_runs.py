@@ -7,9 +7,7 @@ from collections.abc import Sequence
 from types import FrameType
 from typing import Any
 
-from opkit._client import injected
 from opkit._core.api.body import Raw, reference
-from opkit._core.config.defaults import DefaultsInEffect
 from opkit._core.reconcile.report import object_reference
 from opkit._logging import get_logger
 from opkit._registry.plan.parts import Handler
@@ -19,32 +17,22 @@ from opkit._workqueue.coordinator import LONG_RUN, CoordinatorStatistics
 logger = get_logger("opkit.objects")
 
 
-def warn_of_long_run(
-    task: asyncio.Task[None], cached: Raw | None, workers: CoordinatorStatistics, defaults: DefaultsInEffect
-) -> None:
+def warn_of_long_run(task: asyncio.Task[None], cached: Raw | None, workers: CoordinatorStatistics) -> None:
     """Log the warning for the run in a task. `cached` is its object, unless that was deleted."""
     frames = stacks.frames_of_task(task)
     handler, run = stacks.call_in(frames)
     raw = cached if run is None else run.raw
     fields: dict[str, Any] = {"k8s_ref": object_reference(raw)} if raw is not None else {}
-    advice = ""
     if run is not None:
         fields = run.log_fields()
         handler = getattr(run, "handler", handler)  # it is set only when the call starts
         if (thread := run.thread) is not None:
             frames = [*stacks.frames_of_thread(thread), *frames]
-        if run.has_default_timeout or any(map(_is_injected_client, frames)):
-            option = "set timeout= or settings.reconcile.timeout, and _request_timeout= for an injected client"
-            advice = defaults.advise_once("handler_timeout", goal="end runs and requests that hang", option=option)
     who = handler.name if handler is not None else "opkit"
     subject = f"{raw.get('kind')} {reference(raw)}" if raw is not None else "a deleted object"
     place = stacks.describe_frame(_waiting_frame(frames, handler))
     problem = f"{who} has been running for {LONG_RUN / 60:g} minutes on {subject}, and waits at {place}."
-    logger.warning("%s", f"{problem} {_describe_workers(workers)} {advice}".rstrip(), extra=fields)
-
-
-def _is_injected_client(frame: FrameType) -> bool:
-    return frame.f_globals.get("__package__") == injected.__name__
+    logger.warning("%s %s", problem, _describe_workers(workers), extra=fields)
 
 
 def _waiting_frame(frames: Sequence[FrameType], handler: Handler | None) -> FrameType:

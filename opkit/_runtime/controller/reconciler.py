@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable
 from opkit._core.api.body import Raw, is_deleting
 from opkit._core.api.watch import keeps_metadata
 from opkit._core.reconcile.report import Report, failed_request, skipped
+from opkit._runtime.cache.predicates import ConditionError
 from opkit._runtime.controller.calls import HandlerCalls
 from opkit._runtime.controller.current_state import CurrentState
 from opkit._runtime.controller.finalizer_calls import FinalizerCalls
@@ -78,7 +79,7 @@ class Reconciler:
         if filters.when is not None and (unmet := self._calls.unmet_condition(filters, raw, request)) is not None:
             return unmet
         if self._attaches:
-            attached = await self._attach(raw)
+            attached = await self._attach(raw, request)
             if isinstance(attached, Report):
                 return attached
             raw = attached
@@ -95,27 +96,27 @@ class Reconciler:
             return await self._terminating.run(raw, request)
         return await self._finalizer_calls.finalize_if_ours(raw, request)
 
-    async def _attach(self, raw: Raw) -> Raw | Report:
+    async def _attach(self, raw: Raw, request: Request) -> Raw | Report:
         """
         Attach this operator's finalizers to an object. Return its newest body, or a `Report` if the reconcile must end
         here.
         """
-        try:
+        filters = self._selector.filters
+
+        def missing(body: Raw) -> list[str]:
             # Check each newer body: if the object left the selector during the patch, the finalizer would never be
             # removed.
-            attached = await self._finalizers.attach(
-                raw,
-                lambda body: self._missing(body) if self._selection.is_wanted(body) else [],
-                self._selector.finalizer_manager,
-            )
+            return self._finalizers.missing(body, filters.requires) if self._selection.is_wanted(body) else []
+
+        try:
+            attached = await self._finalizers.attach(raw, missing, self._selector.finalizer_manager)
         except ObjectGone:
             return skipped("the object was deleted before its finalizer was attached")
+        except ConditionError as failure:
+            return self._calls.failed_condition(failure, raw, request)
         except ApiError as error:
-            return failed_request(f"attaching {', '.join(self._missing(raw))}", error)
+            return failed_request(f"attaching {', '.join(self._finalizers.missing(raw, filters.may_require))}", error)
         return attached if self._selector.view.matches(attached) else skipped("the selector does not match any more")
-
-    def _missing(self, raw: Raw) -> list[str]:
-        return self._finalizers.missing(raw, self._selector.filters.wants)
 
 
 def undecodable(reason: str) -> Report:

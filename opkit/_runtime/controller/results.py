@@ -16,7 +16,6 @@ from opkit._core.api.body import Raw, identity, is_deleting
 from opkit._core.api.conditions import are_changed, without_changes
 from opkit._core.api.health import HEALTH_CONDITIONS
 from opkit._core.api.resource import TrackedResource
-from opkit._core.config.defaults import DefaultsInEffect
 from opkit._core.reconcile.report import Outcome, Report, Subject
 from opkit._logging import get_logger
 from opkit._runtime.conditions.error_tracker import ErrorTracker
@@ -69,7 +68,6 @@ class Results:
         errors: ErrorTracker | None = None,
         unsent: UnsentPatches | None = None,
         throttle: Throttle | None = None,
-        defaults: DefaultsInEffect | None = None,
         events: EventRecorder | None = None,
     ) -> None:
         """
@@ -88,7 +86,7 @@ class Results:
         self._errors = errors
         self._throttle = throttle
         self._unsent = unsent or UnsentPatches(writer)
-        self._conflicts = RepeatedConflicts(defaults or DefaultsInEffect())
+        self._conflicts = RepeatedConflicts()
         self.last_run: dict[str, float] = {}
         """The time when each object's last reconcile ended, by UID."""
         self.failing: dict[str, str] = {}

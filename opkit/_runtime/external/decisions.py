@@ -83,7 +83,6 @@ class DeletionEvidence:
     owners: Sequence[Peer] = ()
     gaps: Sequence[Gap] = ()
     is_stored_by_operator: bool = False
-    requires_complete_lists: bool = False
 
 
 def decide_creation(absence: Absence, *, adopt: bool, has_find: bool) -> CreateAction:
@@ -96,12 +95,12 @@ def decide_creation(absence: Absence, *, adopt: bool, has_find: bool) -> CreateA
     return CreateAction.WAIT_FOR_STATUS if absence is Absence.NOT_RESTORED else CreateAction.CREATE
 
 
-def decide_adoption(usage: Usage, *, is_creator: bool, requires_complete_lists: bool) -> AdoptAction:
+def decide_adoption(usage: Usage, *, is_creator: bool) -> AdoptAction:
     """Return whether to store a result of `find`. `is_creator` means that the object has tried to create a resource."""
     if usage.holders:
         return AdoptAction.STORE_IF_OWN
     gaps = open_gaps(usage.gaps)
-    if not gaps or (is_creator and all(_is_final(gap, even_if_exists=not requires_complete_lists) for gap in gaps)):
+    if not gaps or (is_creator and all(map(_is_final, gaps))):
         return AdoptAction.STORE
     return AdoptAction.RETRY
 
@@ -112,13 +111,12 @@ def decide_deletion(evidence: DeletionEvidence) -> DeleteAction:
         return DeleteAction.KEEP
     if evidence.owners and not (takes_precedence(evidence.phase, evidence.owners) and evidence.is_stored_by_operator):
         return DeleteAction.KEEP
-    is_creator = evidence.phase is Phase.CREATED
     gaps = open_gaps(evidence.gaps)
-    if not all(_is_final(gap, even_if_exists=is_creator and not evidence.requires_complete_lists) for gap in gaps):
+    if not all(map(_is_final, gaps)):
         return DeleteAction.RETRY
-    if gaps and not is_creator:  # its creator may be in that namespace
+    if gaps and evidence.phase is not Phase.CREATED:  # its creator may be in that namespace
         return DeleteAction.KEEP
-    if evidence.requires_complete_lists and not all(gap.is_cached for gap in gaps):  # it may have been handed over
+    if not all(gap.is_cached for gap in gaps):  # it may have been handed over
         return DeleteAction.KEEP
     return DeleteAction.DELETE_IF_FOUND if evidence.owners else DeleteAction.DELETE
 
@@ -128,10 +126,9 @@ def open_gaps(gaps: Sequence[Gap]) -> list[Gap]:
     return [gap for gap in gaps if gap.presence is not Presence.GONE]
 
 
-def _is_final(gap: Gap, *, even_if_exists: bool) -> bool:
+def _is_final(gap: Gap) -> bool:
     """Return whether to stop waiting for a list. The deletion of a namespace removes the operator's Role for good."""
-    may_skip = gap.presence is Presence.MAYBE_GONE or (gap.presence is Presence.EXISTS and even_if_exists)
-    return may_skip and gap.forbidden_for >= _ROLE_LOST_AFTER
+    return gap.presence is Presence.MAYBE_GONE and gap.forbidden_for >= _ROLE_LOST_AFTER
 
 
 def co_owners(holders: Collection[Peer], value: Any) -> list[Peer]:

@@ -59,7 +59,6 @@ class EvidenceReader:
             crd=await self.crd_uid(),
             is_marked=has_mark,
             is_result=is_result,
-            requires_ownership_record=self._caller.state.requires_ownership_record,
         )
         if phases.depends_on_manager(evidence):
             evidence = dataclasses.replace(evidence, is_stored_by_operator=await self._is_stored_by_operator(raw))
@@ -96,12 +95,7 @@ class EvidenceReader:
         if phase.keeps_resource:
             return DeletionEvidence(phase)
         usage = await self.usage(raw, value)
-        evidence = DeletionEvidence(
-            phase=phase,
-            owners=decisions.co_owners(usage.holders, value),
-            gaps=usage.gaps,
-            requires_complete_lists=self._caller.state.defaults.values.requires_complete_lists,
-        )
+        evidence = DeletionEvidence(phase=phase, owners=decisions.co_owners(usage.holders, value), gaps=usage.gaps)
         if evidence.owners and decisions.takes_precedence(phase, evidence.owners):
             return dataclasses.replace(evidence, is_stored_by_operator=await self._is_stored_by_operator(raw))
         return evidence
@@ -109,12 +103,7 @@ class EvidenceReader:
     async def for_overwritten_id(self, raw: Raw, value: Any) -> DeletionEvidence:
         """Return what decides whether an object may delete a resource that only its record and `find` still show."""
         usage = await self.usage(raw, value)
-        return DeletionEvidence(
-            Phase.CREATED,
-            usage.holders,
-            usage.gaps,
-            requires_complete_lists=self._caller.state.defaults.values.requires_complete_lists,
-        )
+        return DeletionEvidence(Phase.CREATED, usage.holders, usage.gaps)
 
     async def _lists(self, raw: Raw, *, may_reuse: bool = True) -> Lists:
         caller = self._caller

@@ -126,7 +126,7 @@ class Executor:
         has_mark = is_marked(before, self.name)
         record = await self._reader.current_record(before, value, is_result=is_result)
         if record != self.record or has_mark:
-            report = functools.partial(self._reports.record_changed, before, record, value, is_result=is_result)
+            report = functools.partial(self._reports.record_changed, before, record, value)
             try:
                 # A mark that stayed would also apply to any later ID.
                 if not await self._annotate(record, removes_mark=has_mark):
@@ -244,11 +244,7 @@ class Executor:
         record = self.record
         is_creating = record is not None and record.is_for(self.body) and record.phase is Phase.CREATING
         # The record comes first, or a kill would leave an ID that gives no right.
-        if (
-            self._caller.state.requires_ownership_record
-            and not is_creating
-            and not await self._record_id(value, is_result=True)
-        ):
+        if not is_creating and not await self._record_id(value, is_result=True):
             raise Conflict(f"{reference(self.body)} has changed during the run, so nothing was adopted for it yet")
         return await self.store(value)
 

@@ -31,8 +31,6 @@ class Messages:
 
     subject: Subject
     field: str
-    needs_mark: bool
-    """Whether only the mark imports a resource or hands it over."""
 
     def unknown_outcome(self, token: str) -> str:
         """Describe an attempt whose result can't be looked up."""
@@ -78,11 +76,10 @@ class Messages:
 
     def shared(self, value: Any) -> str:
         """Describe a copy that uses the original's resource."""
-        alternative = "" if self.needs_mark else f". Without use_defaults, {self._remove_record} does that too"
         return (
             f"status.{self.field} was copied or restored from an object that may still exist, in this or another "
             f"cluster. This object uses the external resource {shown(value)}, but will not delete it. "
-            f"To hand it over to this object, run: {self._mark}{alternative}"
+            f"To hand it over to this object, run: {self._mark}"
         )
 
     def unconfirmed(self, value: Any) -> str:
@@ -91,14 +88,6 @@ class Messages:
             f"No record shows that this object owns the external resource {shown(value)}: another client has set "
             f"status.{self.field}, or removed the annotation {record_key(self.field)}. This object uses the resource, "
             f"but will not delete it. If no other object owns it, in any cluster, run: {self._mark}"
-        )
-
-    def assumed(self, value: Any) -> str:
-        """Describe an import or a handover that may be accidental."""
-        return (
-            f"{self.imported(value)}: an ID in status.{self.field} without the annotation {record_key(self.field)} "
-            "counts as an import or a handover, so deleting this object will now delete the resource. If that is not "
-            "intended, as after `kubectl replace` of a copy, put the annotation back from a backup"
         )
 
     def invalid_mark(self) -> str:
@@ -193,7 +182,7 @@ class Messages:
     @property
     def _import(self) -> str:
         # In this order, because the finalizers of a terminating object run as soon as it has the ID.
-        return f"{self._mark}, and then {self._store}" if self.needs_mark else self._store
+        return f"{self._mark}, and then {self._store}"
 
     @property
     def _mark(self) -> str:

@@ -45,8 +45,6 @@ class RecordEvidence:
     is_result: bool = False
     """Whether `create` or `find` has just returned the ID."""
     is_stored_by_operator: bool = False
-    requires_ownership_record: bool = False
-    """Whether an ID alone gives no right to delete its resource."""
 
     @property
     def own_record(self) -> ExternalRecord | None:
@@ -71,7 +69,7 @@ def absence(raw: Raw, record: ExternalRecord | None, *, has_original: bool = Fal
 def decide_phase(evidence: RecordEvidence) -> Phase:
     """Return the phase of an object that has an ID."""
     phase = _apparent_phase(evidence)
-    if evidence.requires_ownership_record and not phase.keeps_resource and not _is_proven(evidence, phase):
+    if not phase.keeps_resource and not _is_proven(evidence, phase):
         phase = Phase.UNCONFIRMED
     return Phase.IMPORTED if phase.keeps_resource and evidence.is_marked else phase
 
@@ -110,7 +108,7 @@ def _is_proven(evidence: RecordEvidence, phase: Phase) -> bool:
     if evidence.own_record is None:
         return is_recorded and phase is Phase.RESTORED
     if record.phase is Phase.CREATING:
-        # 0.2.0 wrote no name, and did not update the record after a success.
+        # A record without the object's name stays in this phase after a success.
         return record.path is None or evidence.is_stored_by_operator
     is_update = phase is record.phase and not is_another_id(record, evidence.value)
     return is_recorded or (is_update and evidence.is_stored_by_operator)

@@ -9,9 +9,6 @@ from opkit._core.api.body import Raw, identity
 from opkit._core.api.external_records import (
     ExternalRecord,
     Phase,
-    is_marked,
-    mark_key,
-    stored_id,
     stored_record,
     token_of,
 )
@@ -31,11 +28,11 @@ class Reports:
     """Report on one status field of the handled object, in the event loop's thread."""
 
     def __init__(self, caller: Caller, field: str) -> None:
-        self.messages = Messages(caller.subject, field, caller.state.requires_ownership_record)
+        self.messages = Messages(caller.subject, field)
         self._caller = caller
         self._field = field
 
-    def record_changed(self, before: Raw, record: ExternalRecord, value: Any, *, is_result: bool) -> None:
+    def record_changed(self, before: Raw, record: ExternalRecord, value: Any) -> None:
         """Report that the object has gained or lost the right to delete a resource. `before` is its earlier body."""
         earlier = stored_record(before, self._field)
         phase_before = earlier.phase if earlier is not None and earlier.is_for(before) else None
@@ -48,10 +45,8 @@ class Reports:
             self._post("ExternalResourceShared", self.messages.shared(value))
         elif record.phase is Phase.UNCONFIRMED:
             self._post("ExternalResourceUnconfirmed", self.messages.unconfirmed(value))
-        elif record.phase is Phase.IMPORTED and (is_result or self._has_annotation(before)):
-            self._post(_IMPORTED, self.messages.imported(value), "Normal")
         elif record.phase is Phase.IMPORTED:
-            self._assumed(value)
+            self._post(_IMPORTED, self.messages.imported(value), "Normal")
 
     def creating(self, absence: Absence, earlier: ExternalRecord | None) -> None:
         """Warn about a new resource for an object that a user may expect to have one already."""
@@ -60,10 +55,8 @@ class Reports:
         elif absence is Absence.COPY and earlier is not None:
             self._post("ExternalResourceNotCopied", self.messages.copied(earlier))
 
-    def deleting(self, raw: Raw, evidence: DeletionEvidence) -> None:
-        """Warn if a finalizer or delete handler gets an ID without a record, or despite a failed list."""
-        if not self._has_annotation(raw):
-            self._assumed(stored_id(raw, self._field))
+    def deleting(self, evidence: DeletionEvidence) -> None:
+        """Warn if a finalizer or delete handler gets an ID despite a failed list."""
         if evidence.gaps:
             self._post("ExternalCheckIncomplete", self.messages.skipped(evidence.gaps))
 
@@ -87,17 +80,6 @@ class Reports:
         """Log an ID that would otherwise be lost."""
         message = "The external resource %s is not stored in status.%s: %s"
         logger.error(message, shown(value), self._field, reason, extra=self._caller.subject.log_fields())
-
-    def _has_annotation(self, raw: Raw) -> bool:
-        return stored_record(raw, self._field) is not None or is_marked(raw, self._field)
-
-    def _assumed(self, value: Any) -> None:
-        advice = self._caller.state.defaults.advise_once(
-            "imports_without_mark",
-            goal="make each handover explicit",
-            option=f"use the annotation {mark_key(self._field)} for it",
-        )
-        self._post(_IMPORTED, f"{self.messages.assumed(value)}. {advice}".rstrip())
 
     def _post(self, reason: str, message: str, type: str = "Warning") -> None:
         caller = self._caller

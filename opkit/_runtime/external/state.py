@@ -8,7 +8,6 @@ import random
 
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource
-from opkit._core.config.defaults import DefaultsInEffect
 from opkit._core.config.settings import Settings
 from opkit._core.config.switches import Switches
 from opkit._core.timing.clock import Clock
@@ -28,18 +27,12 @@ class ExternalState:
     random: random.Random
     settings: Settings
     events: EventRecorder
-    defaults: DefaultsInEffect
     forbidden_lists: Outages
     switches: Switches
     attempts: Attempts = dataclasses.field(default_factory=Attempts)
     crd_uids: dict[Resource, tuple[str | None, float]] = dataclasses.field(default_factory=dict)
     """The UID of each resource's CRD, and when to read it again."""
     _peers: dict[tuple[Resource, str], Peers] = dataclasses.field(default_factory=dict)
-
-    @property
-    def requires_ownership_record(self) -> bool:
-        """Return whether only a record or a mark gives an object the right to delete a resource."""
-        return not self.defaults.values.imports_without_mark
 
     def peers(self, resource: Resource, field: str) -> Peers:
         """Return the shared lists of a resource's objects, for one status field."""

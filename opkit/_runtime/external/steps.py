@@ -60,7 +60,7 @@ async def without_foreign_ids(caller: Caller) -> Raw:
             if _decide_or_retry(evidence, reports) is DeleteAction.KEEP:
                 reports.kept(status.pop(field), evidence)
             else:
-                reports.deleting(raw, evidence)
+                reports.deleting(evidence)
     return {**raw, "status": status}
 
 
@@ -178,12 +178,7 @@ class Steps:
     async def _store_unless_taken(self, found: Any, action: CreateAction) -> Any:
         async with self._reader.peers.adoption_lock(digest_of(found)):
             usage = await self._reader.usage(self._executor.body, found)
-            is_creator = action is CreateAction.RECOVER
-            decision = decide_adoption(
-                usage,
-                is_creator=is_creator,
-                requires_complete_lists=self._caller.state.defaults.values.requires_complete_lists,
-            )
+            decision = decide_adoption(usage, is_creator=action is CreateAction.RECOVER)
             if decision is AdoptAction.RETRY:
                 raise _missing(self._reports, usage.gaps)
             return await self._store(found, action) if decision is AdoptAction.STORE else None

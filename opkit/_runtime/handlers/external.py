@@ -123,7 +123,7 @@ class External:
 
         An unknown outcome is resolved as in `create_once`, so the finalizer stays until that is done. A finalizer also
         gets `None` if the ID was copied from another object, so that deleting a copy keeps the original's resource.
-        With the "0.4" defaults, it also does if no record shows that the object owns the resource.
+        It also does if no record shows that the object owns the resource.
         """
         steps = Steps(_InLoop(), self._caller, field, find)
         return self._calls.note("external.lookup", steps.lookup(_checked(grace, find=find)))

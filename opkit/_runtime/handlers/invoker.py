@@ -26,10 +26,9 @@ from typing import Any, TypeVar, cast
 from opkit._core.api.body import reference
 from opkit._logging import get_logger
 from opkit._redaction.text import redact
-from opkit._registry.declarations.binding import PreservedArguments, preserved_arguments
+from opkit._registry.declarations.binding import bound_names
 from opkit._registry.declarations.signature import wraps_async
 from opkit._registry.plan.parts import Handler
-from opkit._runtime.handlers.legacy_body import BodyAndExternal, add_model_attributes
 from opkit._runtime.handlers.run import ObjectSource, Run, Source, current_run, typed_values
 from opkit._runtime.threads import ExecutorCalls, Pool, Threads, wait_for_threads
 
@@ -116,7 +115,7 @@ class Invoker:
         self.pool = pool
         self._clients = clients
         self._runs: set[Run] = set()
-        self._kept: dict[Handler, PreservedArguments] = {}
+        self._bound: dict[Handler, frozenset[str]] = {}
         self._needs_loop: set[Handler] = set()
         """The synchronous wrappers of async handlers that need the running loop, and so are not called in a thread."""
 
@@ -224,26 +223,21 @@ class Invoker:
 
     def _bind(self, handler: Handler, source: Source) -> dict[str, Any]:
         """Build the arguments that a function's signature requests."""
-        kept = self._kept.get(handler)
-        if kept is None:
-            kept = self._kept[handler] = preserved_arguments(handler.function)
-        if handler.dual:
-            add_model_attributes(handler, cast(ObjectSource, source))
         names = handler.arguments
         if handler.takes_all:
-            names = names | (frozenset(source.names()) - kept.always)
+            if handler not in self._bound:
+                self._bound[handler] = bound_names(handler.function)
+            names = names | (frozenset(source.names()) - self._bound[handler])
         made, makers = source.__dict__, source.makers
         arguments = {}
         for name in names:
             if name not in made:
                 made[name] = makers[name](source)
-            if made[name] is not None or name not in kept.without_value:
-                arguments[name] = made[name]
+            arguments[name] = made[name]
         source.received = names
         if handler.object_argument is not None:
             source.received = names | {"body"}
-            is_both = handler.object_argument in handler.arguments
-            arguments[handler.object_argument] = BodyAndExternal.of_run(source) if is_both else source.body
+            arguments[handler.object_argument] = source.body
         for parameter, library in handler.clients:
             arguments[parameter] = self._client(library)
         if handler.typed:

@@ -18,7 +18,6 @@ from opkit._crd.objects import as_json, is_model
 from opkit._crd.write_back.payloads import restored_patch, unedited_in_part
 from opkit._crd.write_back.readings import ObjectReadings
 from opkit._crd.write_back.snapshots import take_snapshot
-from opkit._registry.declarations.dual_dicts import as_used
 from opkit._runtime.writer.own_writes import OwnWrite, as_known
 
 if TYPE_CHECKING:
@@ -298,7 +297,6 @@ class Patch(DumpableDict):
         Set the patch's spec or status to a dict, or to the fields in which a model differs from the stored object.
         """
         self._models.pop(part, None)
-        value = as_used(value, self._stored.get(part))
         if isinstance(value, dict):
             self[part] = value
             return

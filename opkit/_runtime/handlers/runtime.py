@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from opkit._core.api.body import Raw, identity
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import TrackedResource
-from opkit._core.config.defaults import DefaultsInEffect
 from opkit._core.config.settings import Settings
 from opkit._core.config.switches import Switches
 from opkit._core.counters import Counters
@@ -70,7 +69,6 @@ class Runtime:
     """The client of the shared queue, if one is configured."""
     kopf: KopfHost | None = None
     """The host of the operator's kopf handlers, if it has any."""
-    defaults: DefaultsInEffect = dataclasses.field(default_factory=DefaultsInEffect)
     cache_budget: Budget = dataclasses.field(default_factory=new_budget)
     switches: Switches = dataclasses.field(default_factory=Switches)
     dynamic_watches: DynamicWatches = dataclasses.field(default_factory=DynamicWatches)
@@ -87,7 +85,6 @@ class Runtime:
             random=self.random,
             settings=self.settings,
             events=self.events,
-            defaults=self.defaults,
             forbidden_lists=self.writer.forbidden_lists,
             switches=self.switches,
         )

@@ -146,7 +146,6 @@ class HandlerTools:
             # A finalizer or a delete handler may be the last run, so no later event could correct a stale cache.
             may_skip=run.handler is self._plan.reconcile and Trigger.RESYNC not in run.trigger,
             children=self._runtime.children,
-            defaults=self._runtime.defaults,
             subject=run.raw,
         )
         cluster._readings = run.readings

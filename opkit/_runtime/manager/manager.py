@@ -24,7 +24,6 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from opkit._client.transport.kopf_settings import ignored_settings
 from opkit._core.api.children import group_label_value
 from opkit._core.api.protocol import ClusterApi
-from opkit._core.config.defaults import DefaultsInEffect, starting_with
 from opkit._core.config.settings import LeaderElectionMode, Role, Settings
 from opkit._core.config.switches import Switches
 from opkit._core.counters import Counters
@@ -37,7 +36,6 @@ from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.shared_queue import find_problems
 from opkit._runtime.apply.manager_migration import ManagerMigration
 from opkit._runtime.apply.state import ApplyState
-from opkit._runtime.children.marks import OwnershipRules
 from opkit._runtime.children.own_finalizers import OwnFinalizers
 from opkit._runtime.children.ownership import Author
 from opkit._runtime.children.state import ChildrenState
@@ -312,7 +310,6 @@ class Manager:
         """
         self.plan = plan
         self.settings = settings
-        settings.reconcile._set_default_timeout(plan.defaults.handler_timeout)
         self.clock = clock
         self._connect = connect
         self._namespaces = namespaces
@@ -374,8 +371,6 @@ class Manager:
             raise RegistrationError(problems)  # startup handlers may have set a role that the plan does not support
         if self.settings.queue.role is Role.WORK:
             self.settings.leader_election.mode = LeaderElectionMode.NONE  # all workers must run
-        # Again, because a startup handler may have replaced the group.
-        self.settings.reconcile._set_default_timeout(self.plan.defaults.handler_timeout)
         self.settings.freeze()
         hosts, has_controllers = self.kopf is not None, bool(self.plan.resources)
         for warning in ignored_settings(self.settings.touched_kopf, hosts=hosts, has_controllers=has_controllers):
@@ -400,7 +395,6 @@ class Manager:
                 await asyncio.gather(writes, self._shut_down(writes))
 
     async def _start_up(self) -> None:
-        starting_with.set(self.plan.defaults)  # only in the task that calls the startup handlers
         await start_up(self.plan.startup, self._arguments, self._invoker, self._stop)
 
     async def _start_up_with_kopf(self) -> None:
@@ -555,7 +549,7 @@ class Manager:
         leader_state = LeaderState(self.clock.now, Counters(()).lease)
         writer = Writer(cluster, Observer(), leader_state, self._counters.writes)
         numbers, kopf = self.runtime.run_numbers, self.runtime.kopf_state()
-        host.start(Components(self.settings, cluster, writer, self._invoker, numbers, kopf, self.runtime.defaults))
+        host.start(Components(self.settings, cluster, writer, self._invoker, numbers, kopf))
         tasks = [asyncio.create_task(prepare(), name="start of webhooks"), asyncio.create_task(self._stop.wait())]
         try:
             await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
@@ -573,12 +567,9 @@ class Manager:
         names += [poll.handler.name for plan in self.plan.resources for poll in plan.polls]
         has_default_name = settings.name == Settings.name
         installation = group_label_value(self._installation) if self._installation and has_default_name else None
-        defaults = DefaultsInEffect(self.plan.defaults)
         children = ChildrenState(
             ApplyState(ManagerMigration(cluster, settings.name, names)),
             Author(settings.name, installation),
-            defaults=defaults,
-            rules=OwnershipRules.of(defaults.values),
             now=self.clock.now,
             finalizers=OwnFinalizers(settings.name),
             namespace_patterns=self._namespaces,
@@ -606,7 +597,6 @@ class Manager:
             run_numbers=itertools.count(_first_number(self._random)),
             queue_client=self._make_queue_client() if settings.queue.is_shared else None,
             kopf=self.kopf,
-            defaults=defaults,
         )
         self.watches = watches = Watches(
             self.plan,

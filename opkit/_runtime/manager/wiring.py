@@ -99,7 +99,7 @@ class Wiring:
         self._error_trackers: dict[KindState, ErrorTrackers] = {}
         self._low_runs = LowPriorityRuns()
         self.usage = ObjectUsage(runtime.settings.name, runtime.cluster, runtime.writer)
-        self.wait_reports = WaitReports(self.usage.cycles.describe, runtime.events, runtime.clock.now, runtime.defaults)
+        self.wait_reports = WaitReports(self.usage.cycles.describe, runtime.events, runtime.clock.now)
 
     def resource(self, resource: Resource, plans: Sequence[ResourcePlan]) -> ServedResource:
         """Create the caches and the controllers of a resource. Raises `StartupError`."""
@@ -194,7 +194,7 @@ class Wiring:
 
         def on_long_run(uid: str, task: asyncio.Task[None]) -> None:
             cached = first_body(kind.primary_stores, uid)
-            warn_of_long_run(task, cached, kind.coordinator.statistics(), runtime.defaults)
+            warn_of_long_run(task, cached, kind.coordinator.statistics())
 
         cleanups = FinalizerResults()
         kind = self._kinds[resource.kind_key] = KindState(
@@ -252,7 +252,6 @@ class Wiring:
                 self._runtime.clock.now,
                 self._stats(plan).filter_errors,
                 plan.when,
-                self._runtime.defaults,
                 metadata_only=plan.metadata_only,
             ),
             field_manager=field_manager(operator, plan.name),
@@ -328,7 +327,6 @@ class Wiring:
             errors=errors,
             unsent=kind.unsent,
             throttle=throttle,
-            defaults=runtime.defaults,
             events=runtime.events,
         )
         any_references = self._any_references(served, selector)

@@ -13,11 +13,9 @@ from typing import Any, NamedTuple
 from opkit._core.api.body import Raw, identity, is_deleting
 from opkit._core.api.patch_fields import Path, dotted, value_at
 from opkit._core.bounded_dict import BoundedDict
-from opkit._core.config.defaults import DefaultsInEffect
 from opkit._core.reconcile.report import Subject
 from opkit._logging import get_logger
 from opkit._runtime.patching.list_edits import Items, ListEdits, as_items, values_of
-from opkit._runtime.patching.own_client import OVERWRITTEN, OwnChange
 
 logger = get_logger("opkit.objects")
 
@@ -64,7 +62,6 @@ class _Streak(NamedTuple):
     """Whether the handler has received the other writer's items from the call before, and has replaced them."""
     quiet_calls: int = 1
     """The number of the last calls between which the list has not changed."""
-    own_change: OwnChange | None = None
     has_followed: bool = False
     """Whether one of the calls has seemed to build its list from a later one than it received."""
 
@@ -82,7 +79,6 @@ class Resolution(NamedTuple):
     items: list[Any] | None = None
     """The list to store, or `None` if the handler must be called again."""
     warning: str = ""
-    learned: OwnChange | None = None
     pause: float = 0
     """The seconds to wait before the next call, if a long pause would show who changes the list."""
 
@@ -98,8 +94,6 @@ class History(NamedTuple):
     streaks: Mapping[Path, _Streak]
     started: float
     ended: float
-    own_changes: Mapping[Path, OwnChange] | None
-    """The changes that the handler is known to make with its own client, if the defaults let it overwrite them."""
 
     def extended(self, path: Path, edits: ListEdits, received: Items) -> _Streak:
         """Return the streak of a list that has a conflict in this call."""
@@ -115,8 +109,7 @@ class History(NamedTuple):
         varying = values_of(earlier.added) - values_of(edits.added)
         if not earlier.added or set(earlier.added) & set(edits.wanted) or varying & values_of(edits.wanted):
             return streak
-        own = None if self.own_changes is None else OwnChange.after_call(earlier.own_change, earlier.added, edits)
-        return streak._replace(is_discarded=True, own_change=own)
+        return streak._replace(is_discarded=True)
 
     def resolve(self, path: Path, edits: ListEdits, received: Items) -> Resolution:
         """Decide whether the earlier calls show that another one would not end a conflict, and what to store then."""
@@ -127,17 +120,12 @@ class History(NamedTuple):
             edits = likely
             if edits.known == edits.current:
                 return Resolution(edits, streak, wanted)
-        if (learned := (self.own_changes or {}).get(path)) is not None and learned.covers(edits):
-            return Resolution(edits, streak, wanted)
-        suspected = streak.own_change if streak.own_change and streak.own_change.covers(edits) else None
-        if suspected is not None and streak.calls >= _RESOLVE_AT and streak.is_caused:
-            return Resolution(edits, streak, wanted, OVERWRITTEN, suspected.for_any_object(learned))
         # Two new items may depend on each other, as free ports do.
         both_extend = min(len(edits.current), len(edits.wanted)) > len(edits.known)
         may_combine = not both_extend or (streak.is_caused and not streak.is_discarded)
         if may_combine and streak.calls >= _RESOLVE_AT and (items := edits.combined()) is not None:
             return Resolution(edits, streak, items, _COMBINED)
-        needs_cause = suspected is not None if streak.is_discarded else both_extend
+        needs_cause = both_extend and not streak.is_discarded
         awaits_cause = needs_cause and not streak.is_caused and streak.quiet_calls == streak.calls >= _EXPLAIN_AT
         pause = _PAUSE_FACTOR * (self.ended - self.started)
         return Resolution(edits, streak, pause=pause if awaits_cause and pause > 1 else 0)
@@ -146,11 +134,9 @@ class History(NamedTuple):
 class RepeatedConflicts:
     """Remember the list conflicts of one controller's handlers from call to call."""
 
-    def __init__(self, defaults: DefaultsInEffect) -> None:
-        self._defaults = defaults
+    def __init__(self) -> None:
         self._streaks: BoundedDict[str, dict[str, dict[Path, _Streak]]] = BoundedDict(_MAX_OBJECTS)
         """The streaks by UID, handler and path."""
-        self._own_changes: dict[str, dict[Path, OwnChange]] = {}
         self._warned: set[tuple[str, Path]] = set()
 
     def take(self, subject: Subject, handler: str, started: float, ended: float) -> History:
@@ -159,15 +145,12 @@ class RepeatedConflicts:
         streaks = by_handler.pop(handler, {})
         if not by_handler:
             self.forget(uid)
-        may_overwrite = self._defaults.values.overwrites_own_client
-        return History(streaks, started, ended, self._own_changes.setdefault(handler, {}) if may_overwrite else None)
+        return History(streaks, started, ended)
 
     def record(self, subject: Subject, handler: str, resolutions: Mapping[Path, Resolution]) -> None:
         """Remember the conflicts of a call, and warn once of each list that opkit stores despite a conflict."""
-        for path, (_, streak, items, warning, learned, _) in resolutions.items():
+        for path, (_, streak, items, warning, _) in resolutions.items():
             self._of(subject, handler)[path] = streak if items is None else streak._replace(stored=as_items(items))
-            if learned is not None:
-                self._own_changes[handler][path] = learned
             if warning and (handler, path) not in self._warned:
                 self._warned.add((handler, path))
                 details = (dotted(path), handler, warning)

@@ -8,7 +8,6 @@ from collections.abc import Callable, Sequence
 
 from opkit._core.api.body import finalizers, is_deleting, metadata
 from opkit._core.bounded_dict import BoundedDict
-from opkit._core.config.defaults import DefaultsInEffect
 from opkit._logging import get_logger
 from opkit._runtime.protection.usage_graph import Node, in_use_finalizers
 from opkit._runtime.recorder.recorder import EventRecorder, event
@@ -35,7 +34,6 @@ class _Wait:
     """The in-use finalizer that the message is about."""
     next_post: float = -math.inf
     collector_since: float | None = None
-    is_collector_ignored: bool = False
     warning: str | None = None
 
     def post_again(self) -> None:
@@ -51,12 +49,10 @@ class WaitReports:
         describe_cycle: Callable[[Node], str | None],
         events: EventRecorder,
         now: Callable[[], float],
-        defaults: DefaultsInEffect,
     ) -> None:
         self._describe_cycle = describe_cycle
         self._events = events
         self._now = now
-        self._defaults = defaults
         self._waits: BoundedDict[str, _Wait] = BoundedDict(_REMEMBERED)
 
     def report(self, node: Node, reason: str, held_by: Sequence[str] = ()) -> None:
@@ -110,19 +106,8 @@ class WaitReports:
         if wait.collector_since is None:
             wait.collector_since = self._now()
             logger.info("%s", message)
-        if self._now() - wait.collector_since < _LONG_COLLECTION:
-            return
-        if self._defaults.values.limits_collector_wait:
-            goal = "start a finalizer's Job only once"
-            advice = self._defaults.advise_once("limits_collector_wait", goal=goal, option="delete in the background")
-            message = f"{node}: {why}. The next call creates it anyway. {advice}".rstrip()
-            wait.is_collector_ignored = True
-        self._warn(node, "DependentsRemain", message)
-
-    def may_wait_for_collector(self, node: Node) -> bool:
-        """Return whether an object's finalizers may still wait. A dependent could be waiting for them in turn."""
-        wait = self._waits.get(node.uid)
-        return wait is None or not wait.is_collector_ignored
+        if self._now() - wait.collector_since >= _LONG_COLLECTION:
+            self._warn(node, "DependentsRemain", message)
 
     def _wait_of(self, node: Node) -> _Wait:
         return self._waits.setdefault(node.uid, _Wait(self._now()))

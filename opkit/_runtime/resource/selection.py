@@ -154,9 +154,9 @@ class Selection:
         return self._shards is None or self._shards.has(self._resource.current.kind_name, raw)
 
     def would_attach(self, finalizer: Finalizer, raw: Raw) -> bool:
-        """Return whether a reconcile by any controller would attach a finalizer to an object."""
+        """Return whether a reconcile by any controller would attach a finalizer, or fail in its `when=`."""
         return self._auto_attach and any(
-            selector.reconciles(raw) and selector.filters.wants(finalizer, raw) for selector in self.selectors
+            selector.reconciles(raw) and selector.filters.may_require(finalizer, raw) for selector in self.selectors
         )
 
     def attached(self, raw: Raw) -> list[str]:

@@ -24,6 +24,7 @@ from typing import Any
 from opkit import _tracing
 from opkit._core.api.body import Raw, identity, is_deleting, metadata, reference
 from opkit._core.api.resource import TrackedResource
+from opkit._core.config.settings import DEFAULT_TIMEOUT
 from opkit._core.reconcile.report import Outcome
 from opkit._core.reconcile.triggers import Trigger
 from opkit._core.timing.backoff import TokenBucket, exponential
@@ -361,14 +362,11 @@ class Poller:
 
     def _timeout_for_all(self) -> float | None:
         """Return the timeout of a poll for all objects. A short one that is meant for one reconcile does not apply."""
-        default = self._runtime.defaults.values.handler_timeout
         configured = self._runtime.settings.reconcile.timeout
-        return None if default is None or configured is None else max(default, configured, self._poll.interval)
+        return None if configured is None else max(DEFAULT_TIMEOUT, configured, self._poll.interval)
 
     def _warn_of_long_poll(self) -> None:
-        option = "give its calls a timeout"
-        advice = self._runtime.defaults.advise_once("handler_timeout", goal="end a poll that hangs", option=option)
-        logger.warning("%s", f"The poll {self.name} has been running for {LONG_RUN / 60:g} minutes. {advice}".rstrip())
+        logger.warning("The poll %s has been running for %g minutes.", self.name, LONG_RUN / 60)
 
     async def _fetch_all(self, schedule: _Schedule) -> None:
         # Let a burst of reconciles finish, such as at startup, so that one poll covers them all.
@@ -445,7 +443,6 @@ class Poller:
             namespace=metadata(raw).get("namespace") if raw is not None else None,
             calls=calls,
             children=runtime.children,
-            defaults=runtime.defaults,
             subject=raw,
         )
         arguments: dict[str, Any] = {

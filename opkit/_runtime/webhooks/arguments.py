@@ -10,7 +10,6 @@ from typing import Any, TypeVar
 from opkit._core.api.body import Body, Raw, clone, metadata
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource
-from opkit._core.config.defaults import DefaultsInEffect
 from opkit._core.config.settings import Settings
 from opkit._core.reconcile.report import object_reference
 from opkit._crd.objects import as_json
@@ -74,7 +73,6 @@ class AdmissionSource(WebhookSource):
         settings: Settings,
         api: ClusterApi,
         writer: Writer,
-        defaults: DefaultsInEffect,
     ) -> None:
         self.operation: str = request["operation"].lower()
         raw = request["oldObject" if self.operation == "delete" else "object"]
@@ -89,7 +87,6 @@ class AdmissionSource(WebhookSource):
         self.request = request
         self.api = api
         self.writer = writer
-        self.defaults = defaults
         self.warnings: list[str] = []
         self.declared: Raw = {}
         """The result of `typed_json` before a mutating handler is called."""
@@ -135,7 +132,6 @@ def _cluster(source: AdmissionSource) -> Cluster | BlockingCluster:
         manager="",
         namespace=source.namespace,
         calls=source.calls,
-        defaults=source.defaults,
         subject=source.raw,
     )
     return cluster if source.handler.is_async else BlockingCluster(cluster, asyncio.get_running_loop())

@@ -18,7 +18,6 @@ from typing import Any
 from opkit import _tracing
 from opkit._core.api.body import Raw, metadata, reference
 from opkit._core.api.protocol import ClusterApi
-from opkit._core.config.defaults import DefaultsInEffect
 from opkit._core.config.settings import Settings
 from opkit._core.reconcile.report import Outcome, run_id
 from opkit._core.safe_text import escape_controls, escape_line
@@ -55,7 +54,6 @@ class Components:
     run_numbers: Iterator[int]
     kopf: KopfState | None
     """The places in which hosted kopf handlers store their progress."""
-    defaults: DefaultsInEffect
 
 
 class WebhookHost:
@@ -137,7 +135,7 @@ class WebhookHost:
                 own, convert = request, functools.partial(self._convert_one, parts, request["resource"])
                 if version_skew.is_skewed(webhook, request):
                     own = await version_skew.converted_request(request, str(webhook.resource.version), convert)
-                source = AdmissionSource(webhook, own, parts.settings, parts.cluster, parts.writer, parts.defaults)
+                source = AdmissionSource(webhook, own, parts.settings, parts.cluster, parts.writer)
                 try:
                     operations = await admission.admit(webhook, source, parts.invoker)
                 except (Denied, ExceptionGroup) as error:

@@ -15,10 +15,9 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from opkit._core.api.body import Raw, reference
+from opkit._core.api.body import Raw
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource
-from opkit._core.safe_text import escape_line
 from opkit._logging import get_logger
 from opkit._runtime.writer.parse_errors import causes_of
 from opkit.errors import ApiError
@@ -69,19 +68,6 @@ async def keep_emptied_structs(
     builtin = types.kind_type(resource.api_version, resource.kind)
     if builtin is not None and _may_have(_EMPTY_MAP, body) and body != manifest:
         nulls.restore_owned(body, manifest, builtin.name, await owned())
-
-
-def warn_of_removed_keys(manifest: Raw, before: Raw, after: Raw) -> None:
-    """Log the empty strings that an apply has removed, because a handler may rely on how 0.2.0 stored `None`."""
-    from opkit._kubemodel import nulls
-
-    if paths := ", ".join(nulls.removed_empty_strings(manifest, before, after)):
-        logger.warning(
-            '%s %s no longer has the empty value at %s, because None leaves a field unset. To keep it, write "".',
-            manifest["kind"],
-            escape_line(reference(after)),
-            escape_line(paths),
-        )
 
 
 @dataclasses.dataclass(eq=False, slots=True)

@@ -39,5 +39,5 @@ def simulated_client(library: str, operator: Operator) -> Any:
         client = injected_client(manager._leader_state.check_call, operator._on_client_write)
     else:
         client = make_client(library, _Credentials(), manager._leader_state.check_call, operator._on_client_write)
-    add_timeouts(library, client, operator.plan.defaults, operator.settings)
+    add_timeouts(library, client, operator.settings)
     return client

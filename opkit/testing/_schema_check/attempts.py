@@ -72,13 +72,10 @@ class Attempts:
     new_trial: NewTrial
     timing: Timing
     random_values: RandomValues
-    follows_schedules: bool
 
     def thorough(self, variant: Variant, samples: int) -> Attempts:
         """Return attempts that wait for slow operators, and know a variant's schedule and random values."""
-        schedule = self.timing.schedule
-        if self.follows_schedules:
-            schedule = learn_schedule(self.new_trial, variant.manifest, schedule)
+        schedule = learn_schedule(self.new_trial, variant.manifest, self.timing.schedule)
         timing = Timing(is_thorough=True, schedule=schedule)
         random_values = copy.deepcopy(self.random_values)
         with contextlib.suppress(OpkitError):  # `vary` reports it

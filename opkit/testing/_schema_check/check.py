@@ -20,7 +20,6 @@ from opkit._apiserver.schemas import cel_rules
 from opkit._apiserver.schemas.schema import Schema
 from opkit._core.api.body import Raw
 from opkit._core.api.patches import merged
-from opkit._core.config.defaults import DECLARATION, Defaults
 from opkit._crd.type_caches import clear_type_caches
 from opkit.errors import ApiError, OpkitError
 from opkit.testing._callers import is_user_code
@@ -51,7 +50,6 @@ from opkit.testing._schema_check.variants import (
 Replay = Callable[[int], contextlib.AbstractContextManager[tuple[Harness, Wait]]]
 """Opens a new cluster, and replays the test's steps there. The number selects other UIDs and times."""
 
-Search = Callable[[list[str], bool], Iterator[Finding]]
 """Yields the findings, and adds remarks to a list. The flag says whether it follows the operator's schedules."""
 
 # The runs that show which values are random. With fewer, a choice among a few values often looks constant.
@@ -72,21 +70,16 @@ def check_schema(replay: Replay, source: Manifests, ignore: Collection[str], all
         raise ValueError(f"limit is the number of variants to try, and must be at least 1, not {limit!r}")
 
     seen_paths: set[str] = set()
-    has_timers = False
     with _logged_errors() as logged:
         with replay(0) as (op, _):
             example, schema = _read_example(op, source)
             has_only_webhooks = not (op._plan.resources or op._plan.kopf_handlers)
-            defaults = op._plan.defaults
 
         @contextlib.contextmanager
         def new_trial(timing: Timing, variation_seed: int) -> Iterator[Trial]:
-            nonlocal has_timers
             with replay(variation_seed) as (op, wait):
                 read_state = functools.partial(snapshot, op.store, (*ignore, *_NOT_COMPARED), seen_paths=seen_paths)
-                trial = Trial(op, wait, example, logged, read_state, timing, progress)
-                yield trial
-                has_timers |= trial.has_timers
+                yield Trial(op, wait, example, logged, read_state, timing, progress)
             clear_type_caches()  # each replay defines the operator's classes again
             if op._remote_hosts:  # each variant could create something there
                 raise ValueError(
@@ -97,15 +90,13 @@ def check_schema(replay: Replay, source: Manifests, ignore: Collection[str], all
         variants, left_out, untried = _choose_variants(example, schema, ignore, limit)
         progress = Progress(subject, len(variants))
 
-        def search(remarks: list[str], follows_schedules: bool) -> Iterator[Finding]:
-            attempts, first = _try_example(new_trial, example, subject, has_only_webhooks, follows_schedules)
-            twins = _twins(example, schema, first) if "collision" not in allow else ()
-            collisions = (finding for twin in twins for finding in attempts.add_second(twin))
-            of_variants = _try_variants(attempts, variants, allow, remarks, progress)
-            found = itertools.chain(first.findings, of_variants, collisions)
-            return (finding for finding in found if finding.problem.check not in allow)
-
-        findings, remarks = _run_search(search, defaults, lambda: has_timers)
+        remarks: list[str] = []
+        attempts, first = _try_example(new_trial, example, subject, has_only_webhooks)
+        twins = _twins(example, schema, first) if "collision" not in allow else ()
+        collisions = (finding for twin in twins for finding in attempts.add_second(twin))
+        of_variants = _try_variants(attempts, variants, allow, remarks, progress)
+        found = itertools.chain(first.findings, of_variants, collisions)
+        findings = [finding for finding in found if finding.problem.check not in allow]
 
     if untried:
         remarks.insert(0, f"No valid value was found for {summary(untried)}; try an example that has it.")
@@ -118,32 +109,10 @@ def check_schema(replay: Replay, source: Manifests, ignore: Collection[str], all
     report = format_report(subject, len(variants), findings, remarks)
     if not all(finding.is_note for finding in findings):
         raise AssertionError(report)
-    report_unused("check_schema", unused, defaults)
+    report_unused("check_schema", unused)
     if left_out:
         _warn_in_test(f"check_schema: {remarks[-1]}")
     return report
-
-
-def _run_search(search: Search, defaults: Defaults, has_timers: Callable[[], bool]) -> tuple[list[Finding], list[str]]:
-    """
-    Return the findings and remarks of a search.
-
-    An older test may have no mocks for work that is due days later. So without `use_defaults`, the search follows
-    schedules only after it has found a problem, which a schedule may explain.
-    """
-    if not defaults.schema_check_follows_schedules:
-        findings: list[Finding] = []
-        remarks: list[str] = []
-        for finding in search(remarks, False):
-            if has_timers() and not finding.is_note:
-                break
-            findings.append(finding)
-        else:
-            if has_timers():
-                remarks.append(f"The check did not wait for scheduled work; to include it, declare {DECLARATION}.")
-            return findings, remarks
-    remarks = []
-    return list(search(remarks, True)), remarks
 
 
 def _warn_in_test(message: str) -> None:
@@ -199,15 +168,12 @@ def _read_example(op: Harness, source: Manifests) -> tuple[Raw, Schema]:
     return merged(example, {"status": None}), schema  # the status may have a default
 
 
-def _try_example(
-    new_trial: NewTrial, example: Raw, subject: str, has_only_webhooks: bool, follows_schedules: bool
-) -> tuple[Attempts, Creation]:
+def _try_example(new_trial: NewTrial, example: Raw, subject: str, has_only_webhooks: bool) -> tuple[Attempts, Creation]:
     """Create the example twice, to learn what the variants are compared with. Raises an error if it does not work."""
     schedule = Schedule()
     try:
         first = create(new_trial, Timing(is_thorough=True, schedule=schedule), Variant(example))
-        may_learn = follows_schedules or bool(_decline_reason(first))  # it may only be waiting for its first run
-        if may_learn and first.result.has_timers and (schedule := learn_schedule(new_trial, example, schedule)):
+        if first.result.has_timers and (schedule := learn_schedule(new_trial, example, schedule)):
             first = create(new_trial, Timing(is_thorough=True, schedule=schedule), Variant(example))
     except ApiError as error:
         raise ValueError(f"the example is invalid, so nothing can be checked: {error}") from None
@@ -233,7 +199,7 @@ def _try_example(
     if not is_slow:
         random_values.learn([result.state], [quick.result.state])
     timing = Timing(is_thorough=is_slow, schedule=schedule)
-    return Attempts(example, result, new_trial, timing, random_values, may_learn), first
+    return Attempts(example, result, new_trial, timing, random_values), first
 
 
 def _decline_reason(creation: Creation) -> str:

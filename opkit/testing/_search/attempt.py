@@ -298,7 +298,7 @@ class Attempt(Hooks):
         self._counters |= missed_states.lagging_counters(facts)
         self.comparison = self._compare()
         facts = dataclasses.replace(facts, wrong=self.comparison.wrong)
-        if facts.wrong and (skip := missed_states.explain(facts, self._controls.reads_words)):
+        if facts.wrong and (skip := missed_states.explain(facts)):
             raise AttemptSkipped(skip.rule, skip.evidence)
 
     def _compare(self) -> Comparison:

@@ -36,7 +36,6 @@ class Controls:
         self.code = injector._code
         self.guessed_crds = injector._guesses
         self.remote_hosts = injector._remote_hosts
-        self.reads_words = injector._plan.defaults.search_reads_words
 
     # Setup
 

@@ -9,13 +9,11 @@ from __future__ import annotations
 
 import dataclasses
 import re
-import reprlib
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 from opkit.testing._cluster_state import GENERATION, MISSING, Difference, Key, Path, State, value_at
-from opkit.testing._search import words
 from opkit.testing._search.recording import Round
-from opkit.testing._search.skips import WORD_RULES, Rule, Skip
+from opkit.testing._search.skips import Rule, Skip
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True, slots=True)
@@ -62,10 +60,10 @@ class MissedState:
         return len(self.lost) == len(self.wrong) and not self.deleted
 
 
-def explain(facts: MissedState, reads_words: bool) -> Skip | None:
+def explain(facts: MissedState) -> Skip | None:
     """Return the first rule by which a correct operator can differ like this, with its evidence."""
     for rule, find_evidence in _RULES.items():
-        if (reads_words or rule not in WORD_RULES) and (evidence := find_evidence(facts)):
+        if evidence := find_evidence(facts):
             return Skip(rule, evidence)
     return None
 
@@ -132,41 +130,6 @@ def _no_reaction(facts: MissedState) -> str:
     return ""
 
 
-def _pause_word(facts: MissedState) -> str:
-    return _describe_first(filter(words.is_pause, facts.next_edits)) if facts.may_have_stopped else ""
-
-
-def _rejection_word(facts: MissedState) -> str:
-    writes = [_without_applied_values(facts, write) for write in facts.reaction]
-    return _describe_first(filter(words.is_rejection, writes)) if facts.lost else ""
-
-
-def _history_word(facts: MissedState) -> str:
-    """Accept missing objects that contain a value which the next round replaces, even if they get no successors."""
-    evidence = ""
-    for difference in facts.wrong:
-        if _is_record(facts, difference):
-            continue
-        key = difference.key
-        if not _is_lost_object(facts, difference):
-            return ""
-        values = [edit.wanted for edit in facts.next_edits if _places_of(edit.wanted, key, facts.baseline_between)]
-        if not values:
-            return ""
-        evidence = f"{key} contains {reprlib.repr(values[0])}"
-    return evidence
-
-
-def _uncertain_word(facts: MissedState) -> str:
-    """Accept such a word in any field, as released versions do, unless the operator has passed the edit on."""
-    if any(_is_passed_on(facts, edit) for edit in facts.next_edits):
-        return ""
-    pauses = filter(words.mentions_pause, facts.next_edits) if facts.may_have_stopped else ()
-    rejections = filter(words.mentions_rejection, facts.reaction) if facts.lost else ()
-    evidence = _describe_first([*pauses, *rejections])
-    return evidence and f"{evidence}; unless that is a pause or a rejection, it is a bug that {facts.wrong[0]}"
-
-
 _RULES: Mapping[Rule, Callable[[MissedState], str]] = {
     Rule.HISTORY: _history,
     Rule.WRITTEN_ONCE: _written_once,
@@ -174,10 +137,6 @@ _RULES: Mapping[Rule, Callable[[MissedState], str]] = {
     Rule.DELETION: _deletion,
     Rule.SCHEDULE: _schedule,
     Rule.NO_REACTION: _no_reaction,
-    Rule.PAUSE_WORD: _pause_word,
-    Rule.REJECTION_WORD: _rejection_word,
-    Rule.HISTORY_WORD: _history_word,
-    Rule.UNCERTAIN_WORD: _uncertain_word,
 }
 
 
@@ -187,28 +146,6 @@ def _value(state: State, difference: Difference) -> object:
 
 def _is_work(write: Difference) -> bool:
     return write.path[:1] not in (("status",), ("metadata",))
-
-
-def _is_passed_on(facts: MissedState, edit: Difference) -> bool:
-    """Return whether the operator has written an edit's value to a child. A pause often writes a zero too."""
-    return edit.found != 0 and any(
-        place[: len(write.path)] == write.path
-        for write in facts.reaction
-        if _is_work(write) and write.key in facts.baseline_now
-        for place in _places_of(str(edit.found), write.key, facts.baseline_now)
-    )
-
-
-def _without_applied_values(facts: MissedState, write: Difference) -> Difference:
-    """Remove from a message the values that the operator has applied, whose words are the test's."""
-    for edit in facts.next_edits:
-        if isinstance(write.found, str) and isinstance(edit.found, str) and _is_passed_on(facts, edit):
-            write = write._replace(found=re.sub(rf"\b{re.escape(edit.found)}\b", "...", write.found, count=1))
-    return write
-
-
-def _describe_first(fields: Iterable[Difference]) -> str:
-    return next((f"{field.key}: {'.'.join(field.path)} is {reprlib.repr(field.found)}" for field in fields), "")
 
 
 def _is_lost_object(facts: MissedState, difference: Difference) -> bool:

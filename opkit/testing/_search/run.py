@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import datetime
-import re
 from collections.abc import Callable, Collection, Iterator
 from typing import Any, TypeVar
 
@@ -15,7 +14,7 @@ from opkit.testing._search.attempt import Attempt
 from opkit.testing._search.controls import Controls
 from opkit.testing._search.recording import LookAhead, Recording, RecordingHooks
 from opkit.testing._search.tracer import Tracer, Tracing
-from opkit.testing._search.views import BaselineView, Stack, stack_of_test
+from opkit.testing._search.views import Stack, stack_of_test
 from opkit.testing._sources import HandlerModules
 
 H = TypeVar("H", bound=Hooks)
@@ -104,12 +103,6 @@ class Run:
         assertion = f"{location(*stack[0])}: {text}" if stack else text
         if attempt.is_behind or attempt.comparison.is_ahead:
             self.excused[assertion] = _BEHIND if attempt.is_behind else _FURTHER
-            return True
-        view = self.view
-        # Without `use_defaults`, anything named `calls` may have repeats, even a filtered copy of a list.
-        names_calls = re.search(r"\bcalls\b", text) and any(tracer.controls.reads_words for tracer in self.tracers)
-        if isinstance(view, BaselineView) and names_calls and view.differs_only_by_repeats():
-            view.repeated["calls"] = "named"
             return True
         self.failed[key] = assertion
         # An assertion that has passed with the real values can't be a finding.

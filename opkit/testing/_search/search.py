@@ -12,7 +12,6 @@ from collections.abc import Callable, Collection, Sequence
 
 import pytest
 
-from opkit._core.config.defaults import DECLARATION
 from opkit.testing._callers import is_user_code, location
 from opkit.testing._hooks import Hooks
 from opkit.testing._ignored_paths import describe_unused
@@ -21,7 +20,7 @@ from opkit.testing._search.expectations import Expectations
 from opkit.testing._search.faults import Fault, faults_of
 from opkit.testing._search.recording import LookAhead, RecordingHooks, Step
 from opkit.testing._search.run import Run
-from opkit.testing._search.skips import WORD_RULES, AttemptSkipped, Rule, Skip
+from opkit.testing._search.skips import AttemptSkipped, Rule, Skip
 from opkit.testing._search.tracer import Position, Tracer, Tracing, View
 from opkit.testing._search.views import BaselineView, RecordingView
 
@@ -35,8 +34,6 @@ _RACE_CONFIRMATIONS = 8
 _DELAY = 61
 
 _USUAL = "of repeated calls, or of logs, counts and times that a fault changes"
-_NAMED = "these lists may repeat because of their names; use opkit.testing.CallLog, or another name to find duplicates"
-_GUESSED = f"words in the data have skipped attempts, which may hide bugs; use {DECLARATION} and op.checkpoint()"
 _REAL = (
     "real services get no faults, are not compared or reset, and keep the real clock, so their locks and keys don't "
     "expire in virtual time; assert on them, and reset them in a fixture"
@@ -90,8 +87,6 @@ class Result:
         """Record an attempt's finding, or the reason why it can't be judged."""
         if isinstance(outcome, Skip):
             self.skipped.append(outcome)
-            if outcome.rule in WORD_RULES:
-                self.warnings[_GUESSED] = ""
         elif outcome is not None:
             is_known = any(finding.cause == outcome.cause for finding in self.findings)
             self.findings.append(dataclasses.replace(outcome, details="") if is_known else outcome)
@@ -294,8 +289,6 @@ class Search:
             if run.first.error is not None:
                 assertions.append(_failure(run.first.error)[0])
             self._result.excused |= dict.fromkeys(assertions, _USUAL)
-            if assertions and (names := run.view.repeating("named")):
-                self._result.warnings[_NAMED] = names
         self._result.excused |= run.excused
 
 

@@ -31,17 +31,8 @@ class Rule(enum.Enum):
     SCHEDULE = "scheduled work was due during the outage"
     NO_REACTION = "the operator writes at most a status or metadata after the next change"
 
-    # These apply only without `use_defaults`; see `words.py`.
-    PAUSE_WORD = "a word suggests that the next change pauses the operator"
-    REJECTION_WORD = "a word suggests that the operator rejects the next change"
-    HISTORY_WORD = "a word suggests that a missing object is a record of the missed state"
-    UNCERTAIN_WORD = "the operator does not apply the next change, and another field has such a word"
-
     def __str__(self) -> str:
         return self.name.lower().replace("_", "-")
-
-
-WORD_RULES = frozenset({Rule.PAUSE_WORD, Rule.REJECTION_WORD, Rule.HISTORY_WORD, Rule.UNCERTAIN_WORD})
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

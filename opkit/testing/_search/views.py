@@ -71,7 +71,7 @@ class RecordingView(View):
         self.calls: dict[Step, dict[Path, list[FakeCall]]] = {}
         self._initial: dict[Path, tuple[Member, object]] = {}
         self._logs: dict[Path, _Log] = {}
-        self._expected: dict[Path, Any] = {}
+        self._expected: set[Path] = set()
 
     def observe(self, name: str, value: T) -> T:
         # A running handler call is completed in place, and the test may edit a body.
@@ -107,13 +107,9 @@ class RecordingView(View):
         scopes: dict[object, Mapping[str, Any]] = {}
         for depth, frame in enumerate(frames_of_test()):
             scopes |= {depth: dict(frame.f_locals), frame.f_code.co_filename: frame.f_globals}
-        members = list(
-            reachable(
-                {**scopes, "handlers": tracer.controls.code.modules()}, self._expected, tracer.controls.reads_words
-            )
-        )
-        harmless = {id(member.value) for member in members if member.repeats != "reported"}
-        return [member for member in members if member.repeats != "reported" or id(member.value) not in harmless]
+        members = list(reachable({**scopes, "handlers": tracer.controls.code.modules()}, self._expected))
+        harmless = {id(member.value) for member in members if member.may_repeat}
+        return [member for member in members if member.may_repeat or id(member.value) not in harmless]
 
     def _show(self, member: Member, log: _Log, items: list[Any], position: Step) -> list[Any]:
         return items
@@ -130,7 +126,7 @@ class RecordingView(View):
         return [
             str(member)
             for path, (member, contents) in again._initial.items()
-            if path[1:] and path in self._initial and not isinstance(member.value, ModuleType | int)
+            if path[1:] and path in self._initial and not isinstance(member.value, ModuleType)
             if self._initial[path][0].value is member.value and self._initial[path][1] != contents
         ]
 
@@ -141,8 +137,8 @@ class BaselineView(RecordingView):
     def __init__(self, usual: RecordingView, missed: tuple[int, int] | None) -> None:
         """Create the view. `missed` is the injector and the round whose state the operator never sees, if any."""
         super().__init__()
-        self.repeated: dict[str, str] = {}
-        """The `Member.repeats` of each list that has had repeats."""
+        self._repeating: dict[str, None] = {}
+        """The names of the plain lists that have had repeats."""
         self._baseline = usual
         self._history: dict[object, tuple[Member, set[FakeCall]]] = {}
         self.differences: dict[str, str] = {}
@@ -151,7 +147,7 @@ class BaselineView(RecordingView):
         self._missed = missed if any(logs for step, logs in usual.calls.items() if step[:2] == missed) else None
         self._incomparable: set[Path] = set()
         if self._missed is not None:
-            self._expected = {path: calls[0].item for logs in usual.calls.values() for path, calls in logs.items()}
+            self._expected = {path for logs in usual.calls.values() for path in logs}
 
     def observe(self, name: str, value: T) -> T:
         key = (name, stack_of_test())
@@ -164,22 +160,13 @@ class BaselineView(RecordingView):
         _copy_bookkeeping(usual, value, "")
         return value
 
-    def repeating(self, repeats: str) -> str:
-        """Return the names of the lists that have had repeats of this kind."""
-        return ", ".join(name for name, kind in self.repeated.items() if kind == repeats)
-
     def explain(self) -> str:
         """Describe how the fakes differ from the run without faults."""
         # A mock records each call in several lists.
         lines = list({text: f"{name} {text}.\n" for name, text in reversed(self.differences.items())}.values())[-3:]
-        if names := self.repeating("reported"):
+        if names := ", ".join(self._repeating):
             lines.append(f"Items repeat or change places in {names}. If that is harmless, use opkit.testing.CallLog.\n")
         return "".join(lines)
-
-    def differs_only_by_repeats(self) -> bool:
-        """Return whether only plain lists differ from the run without faults, and in ways that a fault explains."""
-        differs = self.repeating("reported") or self._incomparable
-        return bool(differs) and not self.differences and self.repeating("named") in ("", "calls")
 
     def _show(self, member: Member, log: _Log, items: list[Any], position: Step) -> list[Any]:
         recorded = {step: logs.get(member.path, []) for step, logs in self._baseline.calls.items()}
@@ -198,10 +185,10 @@ class BaselineView(RecordingView):
         if added or len(matched) < len(wanted):
             self.differences[str(member)] = _difference(added, wanted)
         shown = [*log.before, *(call.item for call in (*matched, *added))]
-        if _is_same(shown, items) or (member.repeats == "reported" and member.path in self._incomparable):
+        if _is_same(shown, items) or (not member.may_repeat and member.path in self._incomparable):
             return items
-        self.repeated[str(member)] = member.repeats
-        if member.repeats == "reported":
+        if not member.may_repeat:
+            self._repeating[str(member)] = None
             return items
         member.replace(shown)
         return shown
