@@ -10,13 +10,10 @@ underscore are private. Importing this package loads no event loop, API client o
 """
 
 # Private names, because an editor offers every other one after `opkit.`.
-import __future__ as _future
-
 import importlib as _importlib
 import typing as _typing
 
 from opkit import filter, schema
-from opkit._aliases import modules as _legacy
 from opkit._core.api.body import Body, Meta
 from opkit._core.api.children import CreateOnly, Recreated, Retained, create_only, recreate, retain
 from opkit._core.api.conditions import Condition, Conditions
@@ -226,15 +223,6 @@ _ON_DEMAND = {
     "load_manifests": "opkit._files.manifests",
 }
 _SUBMODULES = ("metrics", "observer", "queue", "settings", "shared_queue")
-# Earlier releases had these under their own names, so they stay importable.
-_FORMER_IMPORTS = {
-    "Any": _typing.Any,
-    "TYPE_CHECKING": False,
-    "annotations": _future.annotations,
-    "importlib": _importlib,
-}
-
-_legacy.install()
 
 
 def _import_on_demand(name: str) -> _typing.Any:
@@ -242,8 +230,6 @@ def _import_on_demand(name: str) -> _typing.Any:
         return _importlib.import_module(f"opkit.{name}")
     if name in _ON_DEMAND:
         return getattr(_importlib.import_module(_ON_DEMAND[name]), name)
-    if name in _FORMER_IMPORTS:
-        return _FORMER_IMPORTS[name]
     raise AttributeError(f"module 'opkit' has no attribute {name!r}")
 
 
@@ -254,6 +240,3 @@ if not _typing.TYPE_CHECKING:
 
 def __dir__() -> list[str]:
     return sorted({*globals(), *__all__})
-
-
-_legacy.export_legacy_names(__name__)

@@ -11,18 +11,12 @@ import functools
 import logging
 import sys
 
-from opkit._aliases.loggers import renamed_logger
 from opkit._redaction.text import redact
 
 
 def get_logger(name: str) -> logging.Logger:
     """Return the logger with this name, guarded against the exceptions of its handlers and filters."""
     return _guarded(logging.getLogger(name))
-
-
-def get_renamed_logger(name: str) -> logging.Logger:
-    """Return a guarded logger that also obeys the configuration of its legacy name."""
-    return _guarded(renamed_logger(name))
 
 
 def guard_library_loggers() -> None:

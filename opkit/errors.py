@@ -31,7 +31,6 @@ import math
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
-from opkit._aliases.modules import export_legacy_names
 from opkit._redaction.text import summary_line
 
 
@@ -668,6 +667,3 @@ def describe_group(group: BaseExceptionGroup[Any], describe_error: Callable[[Bas
         text += f" (and {len(causes) - len(shown)} more)"
     title = summary_line(group.message, group)
     return shortened(text if title in ("", "unhandled errors in a TaskGroup") else f"{title}: {text}")
-
-
-export_legacy_names(__name__)

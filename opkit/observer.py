@@ -7,11 +7,7 @@ must be fast. An observer can't change what the operator does, and is disabled i
 
 from __future__ import annotations
 
-from opkit._aliases.modules import export_legacy_names
 from opkit._core.reconcile.report import Call, Outcome, Report, Subject
 from opkit._runtime.observers.observer import FilteredEvent, Observer, Write
 
 __all__ = ["Call", "FilteredEvent", "Observer", "Outcome", "Report", "Subject", "Write"]
-
-
-export_legacy_names(__name__)

@@ -1,6 +1,5 @@
 """Export the classes of the operator's settings, for type annotations."""
 
-from opkit._aliases.modules import export_legacy_names
 from opkit._core.config.settings import (
     ConflictStrategy,
     EventSettings,
@@ -46,6 +45,3 @@ __all__ = [
     "WatchSettings",
     "WatchStrategy",
 ]
-
-
-export_legacy_names(__name__)

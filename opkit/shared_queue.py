@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import re
 
-from opkit._aliases.modules import export_legacy_names
 from opkit._sharedqueue.backend import (
     Claim,
     ClaimResult,
@@ -124,6 +123,3 @@ def from_url(url: str, *, name: str = "opkit") -> QueueBackend:
         f"{scheme}:// is not a supported queue" if re.match(r"[\w+.-]+://", url) else ("the queue address is not a URL")
     )
     raise QueueBackendError(f"{problem}: use postgresql://user:password@host/database or redis://host")
-
-
-export_legacy_names(__name__)

@@ -13,8 +13,6 @@ import json
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from opkit._aliases.members import legacy_members
-
 _FORMAT = 1
 
 MAX_SHARDS = 1024
@@ -76,7 +74,6 @@ class ShardMember:
     """The address of the replica's HTTP endpoint for manual reconciles, such as `10.1.2.3:8090`."""
 
 
-@legacy_members
 @dataclasses.dataclass(frozen=True, slots=True)
 class ShardLayout:
     """Define how objects are hashed to shards. All replicas must use the same layout."""

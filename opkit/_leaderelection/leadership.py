@@ -6,7 +6,6 @@ import dataclasses
 import math
 from typing import TYPE_CHECKING, Any
 
-from opkit._aliases.members import legacy_members
 from opkit._core.config.settings import LeaderElectionMode
 from opkit._leaderelection.state import ElectionState
 
@@ -14,7 +13,6 @@ if TYPE_CHECKING:
     from opkit._leaderelection.elector import ElectionStatus
 
 
-@legacy_members
 @dataclasses.dataclass(unsafe_hash=True, slots=True)
 class Leadership:
     """

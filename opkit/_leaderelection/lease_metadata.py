@@ -18,8 +18,6 @@ from opkit._core.api.marks import (
 from opkit._core.sharding import ShardLayout, parse_ranges, ranges
 from opkit._leaderelection.record import annotation_of
 
-GROUP_LABEL = RING_LABEL  # the tests of 0.3.0 import this name
-
 _LONGEST_LABEL = 63
 
 

@@ -11,7 +11,6 @@ import functools
 from collections.abc import Callable, Mapping
 from typing import Protocol
 
-from opkit._aliases.members import legacy_members
 from opkit._core.api.body import Body, Raw, identity, metadata
 from opkit._core.bounded_dict import BoundedDict
 from opkit._core.sharding import MAX_SHARDS, ShardLayout, shard_of, shard_of_text
@@ -27,7 +26,6 @@ _REMEMBERED = 1 << 17
 _NOTHING: frozenset[int] = frozenset()
 
 
-@legacy_members
 @dataclasses.dataclass(frozen=True, slots=True)
 class Shards:
     """

@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from opkit import _kopf_version as kopf_version
 from opkit import _tracing
-from opkit._aliases.members import legacy_keywords, legacy_members
 from opkit._core.api import namespace_patterns
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource
@@ -203,7 +202,6 @@ class Connections:
 T = TypeVar("T")
 
 
-@legacy_members
 @dataclasses.dataclass(frozen=True, slots=True)
 class OperatorStatistics:
     """
@@ -226,7 +224,6 @@ class OperatorStatistics:
     watches: tuple[WatchStatistics, ...]
 
 
-@legacy_members
 @dataclasses.dataclass(frozen=True, slots=True)
 class Pending:
     """
@@ -248,7 +245,6 @@ class Pending:
     running: bool = False
 
 
-@legacy_members
 class Operator:
     """
     Run an operator's registered handlers from your own code, instead of with `opkit run`.
@@ -267,7 +263,6 @@ class Operator:
     ```
     """
 
-    @legacy_keywords
     def __init__(
         self,
         *,

@@ -13,7 +13,6 @@ import dataclasses
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple, Protocol
 
-from opkit._aliases.members import legacy_members
 from opkit._core.reconcile.triggers import Trigger
 from opkit._workqueue.requests import RESYNC_ONLY, Request, merge
 from opkit.errors import QueueBackendUnavailable
@@ -45,7 +44,6 @@ class EntryKey(NamedTuple):
     uid: str
 
 
-@legacy_members
 @dataclasses.dataclass(slots=True, eq=False)
 class Entry:
     """
@@ -76,6 +74,11 @@ class Entry:
     @property
     def key(self) -> EntryKey:
         return EntryKey(self.resource, self.controller, self.request.key)
+
+    @property
+    def place(self) -> EntryKey:
+        """Return `key`."""
+        return self.key
 
     @property
     def priority(self) -> int:
@@ -128,8 +131,8 @@ def merge_entries(waiting: Entry, arriving: Entry) -> Entry:
 
     ```python
     def put(queued: dict, entry):
-        waiting = queued.get(entry.place)
-        queued[entry.place] = entry if waiting is None else opkit.shared_queue.merge_entries(waiting, entry)
+        waiting = queued.get(entry.key)
+        queued[entry.key] = entry if waiting is None else opkit.shared_queue.merge_entries(waiting, entry)
     ```
     """
     merge(waiting.request, arriving.request)
@@ -177,7 +180,6 @@ class Claim:
     """A fencing token: a number that is greater than the token of every worker that claimed the same object before."""
 
 
-@legacy_members
 @dataclasses.dataclass(frozen=True, slots=True)
 class Completion:
     """
@@ -196,8 +198,12 @@ class Completion:
     remains.
     """
 
+    @property
+    def again(self) -> Entry | None:
+        """Return `next_entry`."""
+        return self.next_entry
 
-@legacy_members
+
 @dataclasses.dataclass(frozen=True, slots=True)
 class ClaimResult:
     """
@@ -207,7 +213,7 @@ class ClaimResult:
     ```python
     async def claim(backend) -> list[str]:
         taken = await backend.take("webapps.example.com", "reconcile", 10, holder="worker-1", hold=30)
-        return [hold.entry.name for hold in taken.holds]
+        return [claim.entry.name for claim in taken.claims]
     ```
     """
 
@@ -219,8 +225,12 @@ class ClaimResult:
     This is `None` if there is no such entry, or if `QueueBackend.take` stopped at its `limit`.
     """
 
+    @property
+    def holds(self) -> Sequence[Claim]:
+        """Return `claims`."""
+        return self.claims
 
-@legacy_members
+
 @dataclasses.dataclass(frozen=True, slots=True)
 class Waiting:
     """
@@ -243,7 +253,6 @@ class Waiting:
     """The seconds until the worker's claim on this shared-queue entry expires, unless the worker extends it."""
 
 
-@legacy_members
 @dataclasses.dataclass(frozen=True, slots=True)
 class Counts:
     """
@@ -343,8 +352,8 @@ class QueueBackend(Protocol):
         """
         Release a worker's claims on shared-queue entries whose reconciles have finished.
 
-        Queue each `Completion.again` (such as a retry), merged with any entry that was put for the object during the
-        reconcile. Return the claims that the worker had already lost; nothing is changed for those.
+        Queue each `Completion.next_entry` (such as a retry), merged with any entry that was put for the object during
+        the reconcile. Return the claims that the worker had already lost; nothing is changed for those.
         """
 
     async def reclaim(self, delay: Callable[[Entry], float]) -> Sequence[Entry]:

@@ -19,7 +19,7 @@ from typing import Any, Protocol, TypeVar
 from opkit._core.counters import BackendCounters
 from opkit._core.timing.clock import Clock
 from opkit._leaderelection.leader_state import LeaderState, Period
-from opkit._logging import get_renamed_logger
+from opkit._logging import get_logger
 from opkit._sharedqueue.backend import (
     MAX_EXPIRIES,
     Claim,
@@ -33,7 +33,7 @@ from opkit._sharedqueue.backend import (
 from opkit._sharedqueue.outbox import CompletionBuffer, Outbox
 from opkit.errors import QueueBackendError, QueueBackendUnavailable
 
-logger = get_renamed_logger("opkit.shared_queue")
+logger = get_logger("opkit.shared_queue")
 
 # Fractions of the claim duration: when unextended reconciles are cancelled, and when they must have ended.
 _SURE, _LAST = 0.8, 0.95

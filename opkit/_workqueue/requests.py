@@ -5,7 +5,6 @@ from __future__ import annotations
 import dataclasses
 import math
 
-from opkit._aliases.members import legacy_members
 from opkit._core.api.body import Raw
 from opkit._core.reconcile.triggers import Trigger
 
@@ -34,7 +33,6 @@ _FOLLOW_UPS = frozenset({Trigger.RETRY, Trigger.REQUEUE})
 _LISTS = frozenset({Trigger.ADDED, Trigger.SECONDARY})
 
 
-@legacy_members
 @dataclasses.dataclass(eq=False, slots=True)
 class Request:
     """
@@ -96,12 +94,6 @@ class Request:
     """For a retry: the number of consecutive failed reconciles that may have followed the handler's own edit."""
     failure: str | None = None
     """In a shared queue: the error message of the object's last reconcile, if that has failed."""
-
-    def __setstate__(self, state: tuple[dict[str, object] | None, dict[str, object]]) -> None:
-        """Load a pickled request, which lacks the fields that are newer than the release that stored it."""
-        Request.__init__(self, "", 0.0, RESYNC_ONLY)
-        for name, value in {**(state[0] or {}), **state[1]}.items():
-            setattr(self, name, value)
 
     @property
     def in_backoff(self) -> bool:

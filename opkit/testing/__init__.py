@@ -5,7 +5,6 @@ from __future__ import annotations
 import importlib
 from typing import TYPE_CHECKING, Any
 
-from opkit._aliases.modules import export_legacy_names
 from opkit.testing import _developer  # noqa: F401  # reads the environment before any test changes it
 
 if TYPE_CHECKING:
@@ -79,6 +78,3 @@ def __getattr__(name: str) -> Any:
     if name in _MODULES:
         return getattr(importlib.import_module(f"opkit.testing.{_MODULES[name]}"), name)
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-
-
-export_legacy_names(__name__)

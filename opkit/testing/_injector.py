@@ -18,7 +18,6 @@ import math
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import Any, Literal
 
-from opkit._aliases.members import legacy_members
 from opkit._apiserver.faults import WatchFailure
 from opkit._apiserver.storage.watchers import BOOKMARK_INTERVAL
 from opkit._apiserver.webhooks.exchange import Call, Exchange, Outcome
@@ -45,7 +44,6 @@ from opkit.testing._sources import HandlerModules, Handlers, Paths
 from opkit.testing._virtual_time import VirtualLoop
 
 
-@legacy_members
 class FakeEventInjector(Harness):
     """
     Run one operator against a simulated API server in virtual time.

@@ -5,7 +5,6 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Sequence
 
-from opkit._aliases.members import legacy_members
 from opkit._core.reconcile.report import Call
 from opkit._core.reconcile.triggers import Trigger
 from opkit._runtime.observers.observer import Write
@@ -36,7 +35,6 @@ class Filtered:
     uid: str
 
 
-@legacy_members
 class Records(ClusterEdits):
     """Let a test query the recorded handler calls, API writes and filtered-out watch events."""
 

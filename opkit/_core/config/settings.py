@@ -16,7 +16,6 @@ import typing
 from collections.abc import Mapping
 from typing import Any
 
-from opkit._aliases.members import current_name, legacy_members
 from opkit._core.reconcile.retry import Retry
 from opkit.errors import shortened
 
@@ -128,7 +127,6 @@ class Role(enum.StrEnum):
     """Take reconcile requests from the shared queue, read each object and run its handler, without watching."""
 
 
-@legacy_members
 class LeaderElectionMode(enum.StrEnum):
     """
     Select the leader election mode.
@@ -216,7 +214,6 @@ class Group:
                 f"settings are frozen once the operator has started; set {name!r} in a startup handler"
             )
         group: Any = type(self)
-        given, name = name, current_name(group, name)
         if "_frozen" in self.__dict__ and name not in _names(group):
             names = ", ".join(sorted(_names(group)))
             raise AttributeError(f"there is no setting {name!r} here; the settings are: {names}")
@@ -226,9 +223,7 @@ class Group:
             value = _parse_enum(name, value, type(default))
         if value is not default:  # resolving annotations is slow, so skip it for defaults
             _check_type(name, value, _types(group).get(name, Any))
-        # A subclass that redefines a legacy field has a plain attribute under that name.
-        for one in {given, name}:
-            super().__setattr__(one, value)
+        super().__setattr__(name, value)
 
     def freeze(self) -> None:
         """Reject all later changes to this group and its subgroups."""
@@ -240,7 +235,7 @@ class Group:
 
 
 def _names(group: Any) -> list[str]:
-    return [current_name(group, field.name) for field in dataclasses.fields(group)]
+    return [field.name for field in dataclasses.fields(group)]
 
 
 @functools.cache
@@ -410,7 +405,6 @@ class FinalizerSettings(Group):
         return OnLeave.KEEP if may_leak and not self.__dict__["_is_on_leave_set"] else self.on_leave
 
 
-@legacy_members
 @dataclasses.dataclass(eq=False, repr=False)
 class LeaderElectionSettings(Group):
     """
@@ -467,7 +461,6 @@ class LeaderElectionSettings(Group):
     """The `opkit.Elector` to use in `CUSTOM` mode."""
 
 
-@legacy_members
 @dataclasses.dataclass(eq=False, repr=False)
 class QueueSettings(Group):
     """
@@ -574,7 +567,6 @@ class UISettings(Group):
         return {name: state if state == "ok" else self.shown(state) for name, state in polls.items()}
 
 
-@legacy_members
 @dataclasses.dataclass(eq=False, repr=False)
 class Settings(Group):
     """

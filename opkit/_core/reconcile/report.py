@@ -6,7 +6,6 @@ import dataclasses
 import enum
 from typing import Any
 
-from opkit._aliases.members import legacy_members
 from opkit._core.api.body import Raw, metadata
 from opkit._core.api.conditions import Conditions
 from opkit._core.api.resource import Resource
@@ -105,7 +104,6 @@ def object_reference(raw: Raw) -> dict[str, Any]:
     }
 
 
-@legacy_members
 @dataclasses.dataclass(slots=True)
 class Report:
     """

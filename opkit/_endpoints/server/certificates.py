@@ -15,9 +15,9 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 from opkit._files import reader
-from opkit._logging import get_renamed_logger
+from opkit._logging import get_logger
 
-logger = get_renamed_logger("opkit.http")
+logger = get_logger("opkit.http")
 
 _INTERVAL = 10.0
 

@@ -20,9 +20,9 @@ from opkit._endpoints.server.certificates import Certificates
 from opkit._endpoints.server.lag import meter
 from opkit._endpoints.server.private import PrivateRunner
 from opkit._endpoints.server.routes import HttpEndpoint, RouteGroup
-from opkit._logging import get_renamed_logger
+from opkit._logging import get_logger
 
-logger = get_renamed_logger("opkit.http")
+logger = get_logger("opkit.http")
 
 # Seconds for in-flight responses to finish when a listener closes.
 _SHUTDOWN_TIMEOUT = 1.0

@@ -14,13 +14,13 @@ from typing import TYPE_CHECKING
 
 from opkit._endpoints.status import sockets
 from opkit._endpoints.status.recent import RecentCounters
-from opkit._logging import get_renamed_logger
+from opkit._logging import get_logger
 
 if TYPE_CHECKING:
     from opkit._endpoints.server.routes import RouteGroup
     from opkit._runtime.operator import Operator
 
-logger = get_renamed_logger("opkit.http")
+logger = get_logger("opkit.http")
 
 
 Load = Callable[[], "RouteGroup"]

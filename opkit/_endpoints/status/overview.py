@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import dataclasses
 import os
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
@@ -13,12 +12,14 @@ from opkit._endpoints.health import readiness
 from opkit._endpoints.status.controllers import ControllerSnapshot, snapshots
 from opkit._endpoints.status.hosted import HostedSnapshot
 from opkit._endpoints.status.recent import RecentCounters, RecentRates
+from opkit._leaderelection.leadership import Leadership
 from opkit._registry.plan.printing import short_path
 from opkit._runtime.resource.undeclared_finalizers import describe
 from opkit._version import __version__
 from opkit.errors import shortened
 
 if TYPE_CHECKING:
+    from opkit._leaderelection.leadership import Leadership
     from opkit._registry.plan.parts import ControllerPlan
     from opkit._runtime.operator import Operator
 
@@ -70,12 +71,30 @@ def _operator(operator: Operator, started_at: float, lag: float) -> dict[str, An
         "files": sorted({short_path(file) for file in files}),
         **now.as_json(),
         "leads": operator.leads,
-        "leadership": dataclasses.asdict(operator.leadership()),
+        "leadership": _leadership(operator.leadership()),
         "time": operator.clock.wall().isoformat(timespec="milliseconds"),
         "uptime": round(operator.clock.now() - started_at, 3),
         "lag": round(lag, 4),
         "kopf_handlers": len(hosted),
         "is_worker": operator.settings.queue.role is Role.WORK,
+    }
+
+
+def _leadership(leadership: Leadership) -> dict[str, Any]:
+    return {
+        "mode": leadership.mode,
+        "state": leadership.state,
+        "identity": leadership.identity,
+        "holder": leadership.holder,
+        "term": leadership.fencing_token,
+        "valid_for": leadership.valid_for,
+        "since": leadership.since,
+        "members": leadership.members,
+        "epoch": leadership.epoch,
+        "divided": leadership.total_shards,
+        "slots": leadership.owned_shards,
+        "taking": leadership.pending_shards,
+        "problem": leadership.problem,
     }
 
 

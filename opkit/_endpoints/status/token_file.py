@@ -6,9 +6,9 @@ import os
 
 from opkit._endpoints.status.authentication import Rejection, static_token_check
 from opkit._files import reader
-from opkit._logging import get_renamed_logger
+from opkit._logging import get_logger
 
-logger = get_renamed_logger("opkit.http")
+logger = get_logger("opkit.http")
 
 
 def read_token(file: str) -> str:

@@ -21,13 +21,13 @@ from opkit._core.api.resource import Resource
 from opkit._core.bounded_dict import BoundedDict
 from opkit._endpoints.server.routes import RouteGroup
 from opkit._endpoints.status.authentication import INVALID_TOKEN, Rejection
-from opkit._logging import get_renamed_logger
+from opkit._logging import get_logger
 from opkit.errors import ApiError, NotFound
 
 if TYPE_CHECKING:
     from opkit._runtime.operator import Operator
 
-logger = get_renamed_logger("opkit.http")
+logger = get_logger("opkit.http")
 
 PATH = "/review"
 """The internal HTTP path at which, with `--processes`, the parent process asks a child process to check a token."""

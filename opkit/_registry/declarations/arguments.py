@@ -11,8 +11,6 @@ import dataclasses
 import enum
 from collections.abc import Mapping
 
-from opkit._aliases.names import HANDLER_ARGUMENTS
-
 
 class ArgumentGroup(enum.Enum):
     """Group handler arguments by topic. The group determines which types of handlers can request an argument."""
@@ -228,6 +226,5 @@ NEED_CONTENT = frozenset({"spec", "status", "conditions", "external"})
 
 
 def names(*groups: ArgumentGroup) -> frozenset[str]:
-    """Return the names of the arguments in these groups, including legacy names."""
-    current = frozenset(one.name for one in _ALL if one.group in groups)
-    return current | {old for old, new in HANDLER_ARGUMENTS.items() if new in current}
+    """Return the names of the arguments in these groups."""
+    return frozenset(one.name for one in _ALL if one.group in groups)

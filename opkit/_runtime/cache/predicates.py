@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING
 from opkit._core.api.body import Body, Raw, finalizers, is_deleting, reference
 from opkit._core.api.watch import cached_metadata
 from opkit._core.config.settings import ReconcileStrategy
-from opkit._logging import get_renamed_logger
+from opkit._logging import get_logger
 from opkit._redaction.records import redact_record
 from opkit._registry.plan.parts import Filters, Finalizer
 from opkit._registry.predicates.defaults import advances_deletion, default_filter
@@ -29,7 +29,7 @@ from opkit._runtime.cache.store import EVERYONE, Change, ChangeType
 if TYPE_CHECKING:
     from opkit._registry.predicates.kopf_state import KopfState
 
-logger = get_renamed_logger("opkit.filters")
+logger = get_logger("opkit.filters")
 logger.addFilter(redact_record)
 
 # Minimum seconds between two log lines about the same failing filter.

@@ -25,10 +25,10 @@ from opkit._core.config.settings import WatchSettings
 from opkit._core.counters import ResourceCounters
 from opkit._core.timing.backoff import TOO_SHORT, Backoff
 from opkit._core.timing.clock import Clock
-from opkit._logging import get_renamed_logger
+from opkit._logging import get_logger
 from opkit.errors import ApiError
 
-logger = get_renamed_logger("opkit.watches")
+logger = get_logger("opkit.watches")
 
 # Relist after this many consecutive watches that end at once without an event. Some servers signal an expired resource
 # version this way instead of with 410.

@@ -14,13 +14,13 @@ from typing import Any
 
 from opkit._core.api.body import identity
 from opkit._core.api.protocol import Batch, Mark, WatchEvent, WatchScope
-from opkit._logging import get_renamed_logger
+from opkit._logging import get_logger
 from opkit._runtime.cache.reflector import Reflector
 from opkit._runtime.cache.shard_filter import ShardFilter
 from opkit._runtime.cache.store import Store
 from opkit.errors import ApiError
 
-logger = get_renamed_logger("opkit.watches")
+logger = get_logger("opkit.watches")
 
 _NOTHING: frozenset[int] = frozenset()
 

@@ -16,7 +16,6 @@ import logging
 from collections.abc import Callable, Collection, Coroutine, Iterable, Mapping, MutableMapping, Sequence
 from typing import Any, ClassVar, NoReturn, Protocol, TypeVar
 
-from opkit._aliases.names import HANDLER_ARGUMENTS
 from opkit._core.api.body import Body, Meta, Raw, clone, metadata
 from opkit._core.api.conditions import Conditions
 from opkit._core.api.resource import Resource
@@ -420,7 +419,7 @@ def _patch(run: Run) -> Patch:
     return patch
 
 
-_MAKERS: Makers = {
+Run.makers = {
     **OBJECT_MAKERS,
     "retry": lambda run: run.attempt - 1,
     "logger": RunLogger,
@@ -438,8 +437,6 @@ _MAKERS: Makers = {
     "now": lambda run: run.tools.now(),
     "fencing_token": lambda run: run.tools.fencing_token(),
 }
-
-Run.makers = {**_MAKERS, **{old: _MAKERS[new] for old, new in HANDLER_ARGUMENTS.items()}}
 
 # The arguments of every `Run`. `reason` and `errors` are specific to one kind of handler.
 _ALL = tuple(sorted(names(ArgumentGroup.OBJECT, ArgumentGroup.OPERATOR, ArgumentGroup.RUN, ArgumentGroup.API)))

@@ -12,7 +12,6 @@ import functools
 from collections.abc import Callable
 from typing import Any
 
-from opkit._aliases.members import current_name, legacy_keywords, legacy_members, oldest_name
 from opkit._core.api.body import Raw
 from opkit._core.api.resource import Resource
 from opkit._core.reconcile.report import Call, Report
@@ -69,7 +68,6 @@ class Write:
     body: Any
 
 
-@legacy_members
 class Observer:
     """
     Receive notifications of an operator's watch events, reconciles and API writes.
@@ -98,7 +96,6 @@ class Observer:
     def on_event(self, uid: str, type: str, controller: str, accepted: bool, by: str) -> None:
         """Observe whether a controller's filters accepted a change. If they did not, `by` names the filter."""
 
-    @legacy_keywords
     def on_filtered(self, event: FilteredEvent) -> None:
         """Observe a change of an object that an event filter rejected."""
 
@@ -142,7 +139,7 @@ class Observer:
 
 _DISABLED = Observer()
 
-_METHODS = {current_name(Observer, name) for name in vars(Observer) if name.startswith("on_")}
+_METHODS = {name for name in vars(Observer) if name.startswith("on_")}
 
 
 class GuardedObserver(Observer):
@@ -151,9 +148,8 @@ class GuardedObserver(Observer):
     def __init__(self, member: Observer) -> None:
         self._member = member
         for method in _METHODS:
-            name = oldest_name(Observer, method)
-            if member.wants(name) or member.wants(method):
-                setattr(self, method, functools.partial(self._notify, getattr(member, name)))
+            if member.wants(method):
+                setattr(self, method, functools.partial(self._notify, getattr(member, method)))
 
     def wants(self, method: str) -> bool:
         return method in vars(self)

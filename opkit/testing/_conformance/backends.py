@@ -17,7 +17,6 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import Any, TypeVar
 
-from opkit._aliases.members import legacy_members, oldest_name
 from opkit._core.reconcile.triggers import Trigger
 from opkit.queue import Request
 from opkit.shared_queue import Claim, Completion, Counts, Entry, EntryKey, QueueBackend, merge_entries
@@ -86,7 +85,6 @@ def entry(
     return Entry(resource, controller, namespace, f"name-of-{uid}" if name is None else name, wanted, returns)
 
 
-@legacy_members
 class BackendSuite:
     """Declare `make_backend`, the factory for queue clients that all shared-queue conformance tests use."""
 
@@ -109,7 +107,7 @@ def two_clients(test: Callable[[Suite, QueueBackend, QueueBackend], Awaitable[No
     async def run(suite: Suite) -> None:
         name = f"opkit_{uuid.uuid4().hex[:12]}"
         async with contextlib.AsyncExitStack() as stack:
-            clients = [getattr(suite, oldest_name(BackendSuite, "make_backend"))(name) for _ in range(2)]
+            clients = [suite.make_backend(name) for _ in range(2)]
             for client in clients:
                 stack.push_async_callback(client.close)
                 await client.open()

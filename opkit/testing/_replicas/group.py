@@ -18,7 +18,6 @@ import random
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Protocol
 
-from opkit._aliases.members import legacy_members
 from opkit._apiserver.storage.watchers import Selection
 from opkit._apiserver.store import ClusterStore
 from opkit._apiserver.webhooks import exchange
@@ -218,7 +217,6 @@ def _with_election(registry: Registry) -> Registry:
     return copied
 
 
-@legacy_members
 class ReplicaGroup(Harness):
     """
     Run `n` replicas of one operator against a simulated API server, in virtual time.

@@ -5,7 +5,6 @@ from __future__ import annotations
 import random
 from collections.abc import Callable
 
-from opkit._aliases.members import legacy_keywords
 from opkit.testing._replicas.group import ReplicaGroup
 from opkit.testing._replicas.leases import Lease
 from opkit.testing._replicas.replica import Replica
@@ -26,7 +25,6 @@ _MOST_NEW = 2
 _CUT, _PAUSED, _DOWN = 40.0, 60.0, 40.0
 
 
-@legacy_keywords
 def disturb(
     group: ReplicaGroup,
     seconds: float = 120.0,

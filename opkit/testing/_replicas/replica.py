@@ -8,7 +8,6 @@ import functools
 import math
 from collections.abc import Callable, Sequence
 
-from opkit._aliases.members import legacy_members
 from opkit._core.reconcile.report import Call
 from opkit._core.reconcile.triggers import Trigger
 from opkit._runtime.operator import Operator
@@ -21,7 +20,6 @@ from opkit.testing._virtual_time import VirtualLoop
 _RESTART = 1.0
 
 
-@legacy_members
 class Replica:
     """
     Represent one simulated operator replica, and let a test inject faults into it.

@@ -29,13 +29,13 @@ from redis.exceptions import (
     TryAgainError,
 )
 
-from opkit._logging import get_renamed_logger
+from opkit._logging import get_logger
 from opkit._sharedqueue.backend import WritesRejectedError
 from opkit._sharedqueue.backends.redis import url as redis_url
 from opkit._sharedqueue.backends.redis.scripts import FORMAT, SCRIPT, UNKNOWN_FORMAT
 from opkit.errors import QueueBackendError, QueueBackendUnavailable
 
-logger = get_renamed_logger("opkit.shared_queue")
+logger = get_logger("opkit.shared_queue")
 
 TIMEOUT = 10.0
 """The seconds after which a server that does not respond counts as unavailable."""
