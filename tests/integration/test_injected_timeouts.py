@@ -37,7 +37,6 @@ async def delete_async(api: kubernetes_asyncio.client.ApiClient):
 @pytest.mark.parametrize(("handler", "error"), [(delete, "ReadTimeoutError"), (delete_async, "TimeoutError")])
 def test_a_request_without_a_response_fails_the_run(handler, error):
     registry = opkit.Registry()
-    opkit.use_defaults("0.4", registry)
     options = {"field_selector": "metadata.name=default", "retry": opkit.Retry(attempts=1)}
     opkit.reconcile("namespaces", registry=registry, **options)(handler)
     settings = opkit.Settings()

@@ -3,7 +3,6 @@
 import pytest
 
 from tests.integration import test_database_sample as database
-from tests.support.defaults import DEFAULTS
 from tests.support.sizes import exhaustive
 from tests.unit.leaderelection import test_randomized as leases
 from tests.unit.leaderelection.operators import test_cold as partial_cache
@@ -83,41 +82,30 @@ def test_runtime_guarantees(seed):
 
 
 @pytest.mark.parametrize("seed", invariant_seeds(120, in_unit_tier=len(invariants.SEEDS)))
-@pytest.mark.parametrize("defaults", DEFAULTS)
-def test_invariants(seed, defaults, caplog):
-    invariants.test_no_scenario_breaks_an_invariant(seed, defaults, caplog)
+def test_invariants(seed, caplog):
+    invariants.test_no_scenario_breaks_an_invariant(seed, caplog)
 
 
 @pytest.mark.parametrize("seed", invariant_seeds(80, in_unit_tier=len(features.SEEDS)))
-@pytest.mark.parametrize("defaults", DEFAULTS)
-def test_features(seed, defaults, caplog):
-    features.test_no_scenario_loses_or_leaks_a_resource(seed, defaults, caplog)
-
-
-@pytest.mark.parametrize("seed", invariant_seeds(300, in_unit_tier=len(restores.SEEDS)))
-@pytest.mark.old_defaults
-def test_restores(seed, caplog):
-    restores.test_ownership_survives_restores_and_reinstallations(seed, None, caplog)
+def test_features(seed, caplog):
+    features.test_no_scenario_loses_or_leaks_a_resource(seed, caplog)
 
 
 @pytest.mark.parametrize("seed", invariant_seeds(150, in_unit_tier=len(restores.SEEDS)))
 def test_restores_and_clones(seed, caplog):
-    restores.test_ownership_survives_restores_and_reinstallations(seed, "0.4", caplog)
+    restores.test_ownership_survives_restores_and_reinstallations(seed, caplog)
 
 
 @pytest.mark.parametrize("seed", invariant_seeds(160, in_unit_tier=len(restores.SEEDS)))
-@pytest.mark.parametrize("defaults", DEFAULTS)
-def test_restored_buckets(seed, defaults, caplog):
-    restores.test_only_its_owner_deletes_a_bucket_despite_lost_records_and_failed_lists(seed, defaults, caplog)
+def test_restored_buckets(seed, caplog):
+    restores.test_only_its_owner_deletes_a_bucket_despite_lost_records_and_failed_lists(seed, caplog)
 
 
 @pytest.mark.parametrize("seed", invariant_seeds(240, in_unit_tier=len(second_client.SEEDS)))
-@pytest.mark.parametrize("defaults", DEFAULTS)
-def test_second_client(seed, defaults, caplog):
-    second_client.test_no_write_undoes_another_clients_change(seed, defaults, caplog)
+def test_second_client(seed, caplog):
+    second_client.test_no_write_undoes_another_clients_change(seed, caplog)
 
 
 @pytest.mark.parametrize("seed", invariant_seeds(150, in_unit_tier=len(two_teams.SEEDS)))
-@pytest.mark.parametrize("defaults", DEFAULTS)
-def test_two_teams(event_injector, seed, defaults, caplog):
-    two_teams.test_a_neighbor_changes_nothing_for_a_team(event_injector, seed, defaults, caplog)
+def test_two_teams(event_injector, seed, caplog):
+    two_teams.test_a_neighbor_changes_nothing_for_a_team(event_injector, seed, caplog)

@@ -11,24 +11,10 @@ from kubernetes.client import ApiClient, CoreV1Api, V1Deployment, V1EnvVar
 import opkit
 from tests.e2e.kube.conftest import GROUP, Things
 from tests.support.client import Api, eventually
-from tests.support.defaults import DEFAULTS
 
 pytestmark = [pytest.mark.rule("7.34"), pytest.mark.full]
 
 ROUNDS = 200
-
-
-@pytest.fixture(params=DEFAULTS)
-def new_registry(request):
-    """Return a function that creates a registry, with the older or the newer defaults."""
-
-    def new_registry():
-        registry = opkit.Registry()
-        if request.param:
-            opkit.use_defaults(request.param, registry)
-        return registry
-
-    return new_registry
 
 
 def gateway(registry, entry, started):
@@ -47,12 +33,12 @@ def gateway(registry, entry, started):
     return registry
 
 
-def test_two_operators_append_to_one_status_list(things, running, new_registry):
+def test_two_operators_append_to_one_status_list(things, running):
     started = {}
     things.create("route", {"round": 0})
     with (
-        running(gateway(new_registry(), "a", started)) as first,
-        running(gateway(new_registry(), "b", started)) as second,
+        running(gateway(opkit.Registry(), "a", started)) as first,
+        running(gateway(opkit.Registry(), "b", started)) as second,
     ):
         for number in range(ROUNDS):
             things.patch("route", {"spec": {"round": number}})
@@ -66,8 +52,8 @@ def parents_of(route):
     return route.get("status", {}).get("parents", [])
 
 
-def test_a_user_edits_the_image_during_each_run(api, namespace, new_registry, running):
-    registry = new_registry()
+def test_a_user_edits_the_image_during_each_run(api, namespace, running):
+    registry = opkit.Registry()
     waiting_runs = queue.Queue()
     revisions = set()
 
@@ -104,8 +90,8 @@ def test_a_user_edits_the_image_during_each_run(api, namespace, new_registry, ru
 
 
 @pytest.mark.rule("7.40")
-def test_a_repeated_conflict_names_the_field_manager_and_then_ends(api, things, new_registry, running):
-    registry = new_registry()
+def test_a_repeated_conflict_names_the_field_manager_and_then_ends(api, things, running):
+    registry = opkit.Registry()
     beats = []
     own_api = Api(api.url, api.token, api.certificate)  # a connection serves one thread
 

@@ -23,7 +23,6 @@ from typing import Any
 
 import opkit
 
-opkit.use_defaults("0.4")
 
 @opkit.startup()
 def configure(settings):

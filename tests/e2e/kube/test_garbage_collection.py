@@ -32,7 +32,6 @@ def config(name, value):
 @pytest.mark.rule("7.29", "7.30")
 @pytest.mark.parametrize("writer", ["finalizer", "run in progress"])
 @pytest.mark.parametrize("policy", ["Orphan", "Background", "Foreground"])
-@pytest.mark.old_defaults  # the handler writes to someone else's claim
 def test_only_an_orphan_deletion_keeps_the_children(site, registry, tmp_path, writer, policy):
     (server, api), resume = site, threading.Event()
     things = Things(api, unique("test"))
@@ -43,6 +42,7 @@ def test_only_an_orphan_deletion_keeps_the_children(site, registry, tmp_path, wr
     api.post(f"{root}/persistentvolumeclaims", claim).ok(201)
 
     async def write(cluster, value):
+        await cluster.apply(claim)  # so that it may be listed without being adopted
         await cluster.sync([claim, config("applied", value), opkit.create_only(config("once", value))])
 
     @opkit.reconcile(*THINGS, owns=["configmaps", "persistentvolumeclaims"], registry=registry)

@@ -28,7 +28,6 @@ import pydantic
 import opkit
 
 registry = globals().get("registry")  # `opkit generate` uses the default one
-opkit.use_defaults("0.4", registry)
 
 
 class Spec(pydantic.BaseModel):

@@ -11,7 +11,6 @@ import opkit
 from opkit._core.reconcile.report import Outcome
 from tests.e2e.kube.conftest import GROUP, Watcher
 from tests.support.client import eventually
-from tests.support.defaults import DEFAULTS
 from tests.support.list_races import SHAPES, Race, Shape, applied
 
 pytestmark = [pytest.mark.rule("7.34", "7.40"), pytest.mark.full]
@@ -72,10 +71,7 @@ class Case:
         return has_last_beat and self.race.allows(tuple(entry._replace(beat=0) for entry in entries))
 
 
-@pytest.mark.parametrize("defaults", DEFAULTS)
-def test_both_edits_are_stored(things, registry, running, monkeypatch, defaults):
-    if defaults:
-        opkit.use_defaults(defaults, registry)
+def test_both_edits_are_stored(things, registry, running, monkeypatch):
     cases = {case.name: case for case in map(Case.of, range(RACES))}
     for case in cases.values():
         things.create(case.name)
@@ -96,7 +92,6 @@ def test_both_edits_are_stored(things, registry, running, monkeypatch, defaults)
         if report.outcome is Outcome.SUCCESS:
             finished.add(name)
         else:
-            # The old defaults take a client that writes only during the calls for the handler's own, and overwrite it.
             other_client.submit(cases[name].beat, things).result()
 
     monkeypatch.setattr(Watcher, "on_run", on_run)

@@ -32,7 +32,6 @@ def test_no_child_is_written_that_its_namespace_or_crd_would_endanger(own_server
         "retaining": [namespace_named("temporary"), opkit.retain(secret_in("temporary"))],
     }
     errors = {}
-    opkit.use_defaults("0.4", registry=registry)
     owns = ["namespaces", "secrets", "customresourcedefinitions", f"widgets.v1.{GROUP}"]
 
     @opkit.reconcile(f"teams.v1.{GROUP}", owns=owns, cross_namespace=True, registry=registry)

@@ -63,11 +63,9 @@ class Scenario:
             api.post("/api/v1/namespaces", {"metadata": {"name": namespace}}).ok(201)
 
     @contextlib.contextmanager
-    def operator(self, installation, defaults=None):
+    def operator(self, installation):
         """Run the operator from its first successful reconcile, and check that no run fails."""
         registry = opkit.Registry()
-        if defaults:
-            opkit.use_defaults(defaults, registry)
 
         @opkit.reconcile(GROUP, "v1", "things", owns=OWNS, cross_namespace=True, registry=registry)
         async def reconcile(spec, cluster):
@@ -243,11 +241,8 @@ def test_a_retention_ends_only_if_the_owners_policy_is_current(site, monkeypatch
 
 @pytest.mark.rule("25.3", "25.4")
 @pytest.mark.parametrize("export_options", [[], ["--show-managed-fields"]], ids=["plain", "with managedFields"])
-@pytest.mark.old_defaults  # the original is from before `use_defaults`
 def test_a_clone_in_other_namespaces_owns_only_its_own_children(scenario, site, monkeypatch, export_options):
     originals = scenario.stored()
-    with scenario.operator("old", "0.4"):
-        assert scenario.stored() == originals
     clone = Scenario(*site, monkeypatch)
     backup = scenario.export(*export_options)
     for body in backup:
@@ -259,7 +254,7 @@ def test_a_clone_in_other_namespaces_owns_only_its_own_children(scenario, site, 
         "uid"
     ]
 
-    with clone.operator("old", "0.4"):
+    with clone.operator("old"):
         children = clone.stored()
         check_fields(children, [])
         assert {name for name, body in children.items() if owners_of(body) == [uid]} == set(OWNED)

@@ -6,8 +6,6 @@ import os
 
 import opkit
 
-opkit.use_defaults("0.4")
-
 SHOPS = "shops.v1.example.com"
 URL = os.environ["SERVICE_URL"]
 UPSERT = "INSERT INTO shops VALUES ({}, {}) ON CONFLICT (name) DO UPDATE SET size = excluded.size"

@@ -70,16 +70,12 @@ RENAMED = {
 
 
 @pytest.fixture(params=["plain", pytest.param("renamed", marks=RELEASE_ONLY)])
-def corpus(request, tmp_path, monkeypatch):
-    """Return the directory of the corpus, or of a copy with the newest defaults and with misleading words."""
+def corpus(request, tmp_path):
+    """Return the directory of the corpus, or of a copy with misleading words."""
     if request.param == "plain":
-        monkeypatch.setenv("PYTEST_ADDOPTS", "--old-defaults")  # here, the subprocess loads tests/conftest.py
         return CORPUS
-    monkeypatch.setenv("CORPUS_DEFAULTS", "1")
     for file in CORPUS.glob("*.py"):
         text = re.sub(rf"\b({'|'.join(RENAMED)})\b", lambda match: RENAMED[match[0]], file.read_text())
-        if re.search(r"^@(opkit|kopf)\.", text, re.MULTILINE):
-            text += '\nimport opkit\nopkit.use_defaults("0.4")\n'
         (tmp_path / file.name).write_text(text)
     return tmp_path
 

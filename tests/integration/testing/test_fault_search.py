@@ -5,8 +5,6 @@ import signal
 
 import pytest
 
-from tests.support.defaults import old_defaults
-
 pytest_plugins = ["pytester"]
 
 HANDLERS = """
@@ -352,20 +350,14 @@ def test_excused_assertions_are_counted_and_listed(session):
     )
 
 
-@pytest.mark.parametrize(
-    ("name", "outcome", "line"),
-    [
-        ("buckets", "failed", "Items repeat or change places in buckets. *opkit.testing.CallLog."),
-        old_defaults("calls", "passed", "these lists may repeat because of their names*"),
-    ],
-)
-def test_repeats_in_a_plain_list_are_reported_or_warned_about(session, name, outcome, line):
+@pytest.mark.parametrize("name", ["buckets", "calls"])
+def test_repeats_in_a_plain_list_are_reported(session, name):
     after = f'assert {name} == ["a"] and op.get("things", "a").metadata["generation"] == 1'
     result = session(
         operator(f"{name}.append(name); patch.status['id'] = name", after, f"{name} = []"), "--opkit-faults"
     )
-    result.assert_outcomes(**{outcome: 1})
-    result.stdout.fnmatch_lines([line])
+    result.assert_outcomes(failed=1)
+    result.stdout.fnmatch_lines([f"Items repeat or change places in {name}. *opkit.testing.CallLog."])
 
 
 def test_each_cause_has_a_replay_option(session):
@@ -500,7 +492,6 @@ def test_a_timeout_in_a_handler_fails_the_test(pytester, option):
     result.stdout.fnmatch_lines(["not searched to the end*", "  test_it.py::test_it"])
 
 
-@pytest.mark.old_defaults
 def test_the_summary_names_an_ignored_path_that_matches_nothing(session):
     result = session(marked("opkit_faults(ignore=['type', 'metadata.genration'], limit=1)"), fixed=True)
     result.assert_outcomes(passed=1)

@@ -8,7 +8,6 @@ pytest_plugins = ["pytester"]
 
 HANDLERS = """
 import asyncio, anyio, opkit, provider, socket, threading
-opkit.use_defaults("0.4")
 
 async def work():
     await anyio.to_thread.run_sync(threading.Event().wait, 0.01)

@@ -147,21 +147,6 @@ def test_condition_does_not_block_finalizers(event_injector, registry, calls):
     assert cleaned == ["a"] and not op.exists(paused) and not op.exists(never)
 
 
-@pytest.mark.rule("2.17")
-@pytest.mark.old_defaults
-def test_raising_condition_allows_the_reconcile(event_injector, registry, caplog):
-    """An extra reconcile is cheaper than a missed one."""
-
-    @opkit.reconcile(*PRIMARY, when=lambda body: body["nothing"], registry=registry)
-    async def reconcile():
-        pass
-
-    op = event_injector(registry)
-    op.add("webs", "a")
-    op.settle()
-    assert len(op.calls()) == 1 and "raised an exception for default/a" in caplog.text
-
-
 def test_condition_must_be_a_generic_filter(registry):
 
     @opkit.reconcile(*PRIMARY, when=opkit.filter.update(lambda new, old: True), registry=registry)
@@ -355,8 +340,7 @@ def has_opted_in(body):
 
 @pytest.fixture
 def opt_in(event_injector, registry):
-    """Return an operator with the "0.4" defaults, whose condition raises for an object without the label."""
-    opkit.use_defaults("0.4", registry)
+    """Return an operator whose condition raises for an object without the label."""
 
     @opkit.reconcile(*PRIMARY, when=has_opted_in, registry=registry)
     async def reconcile(patch):
@@ -411,7 +395,6 @@ def test_a_raising_condition_blocks_no_deletion(opt_in):
 
 @pytest.mark.rule("25.2")
 def test_a_raising_event_filter_still_accepts_the_event(event_injector, registry):
-    opkit.use_defaults("0.4", registry)
     opkit.reconcile(*PRIMARY, generic=has_opted_in, registry=registry)(lambda: None)
     op = event_injector(registry)
     op.add("webs", "a")
@@ -419,14 +402,83 @@ def test_a_raising_event_filter_still_accepts_the_event(event_injector, registry
     assert len(op.calls()) == 1
 
 
-@pytest.mark.rule("25.1")
-@pytest.mark.old_defaults
-def test_a_raising_condition_names_the_declaration_once(event_injector, registry, caplog):
-    opkit.reconcile(*PRIMARY, when=has_opted_in, registry=registry)(lambda: None)
-    op = event_injector(registry)
-    for name in "ab":
-        op.add("webs", name)
-        op.advance(100)
-    (message,) = [message for message in caplog.messages if "use_defaults" in message]
-    assert "default/a" in message
-    assert "make when= return False" in message
+def has_delete_policy(body):
+    return body.labels["policy"] == "Delete"
+
+
+@pytest.fixture
+def by_policy(event_injector, registry):
+    """Return an operator whose second finalizer has a condition that raises for an object without the label."""
+
+    @opkit.reconcile(*PRIMARY, registry=registry)
+    async def reconcile(): ...
+
+    @opkit.finalizer(*PRIMARY, name="example.com/announce", registry=registry)
+    async def announce(): ...
+
+    @opkit.finalizer(*PRIMARY, name="example.com/drop", when=has_delete_policy, registry=registry)
+    async def drop(): ...
+
+    return event_injector(registry)
+
+
+@pytest.mark.rule("8.15")
+def test_a_finalizers_raising_condition_fails_the_run_and_causes_no_cleanup(by_policy, caplog):
+    web = by_policy.add("webs", "a")
+    by_policy.advance(100)
+    assert "finalizers" not in by_policy.get(web).metadata
+    assert "(attempt 3): when=has_delete_policy of the finalizer example.com/drop raised KeyError" in caplog.text
+    assert "the event is accepted" not in caplog.text
+    assert by_policy.metric("opkit_objects_failing") == 1
+    by_policy.delete(web)
+    by_policy.advance(100)
+    assert not by_policy.exists(web)
+    assert not by_policy.calls()
+
+
+@pytest.mark.rule("8.15")
+@pytest.mark.parametrize(("policy", "cleanups"), [("Delete", ["announce", "drop"]), ("Retain", ["announce"])])
+def test_an_edit_that_repairs_a_finalizers_condition_ends_the_backoff(by_policy, policy, cleanups):
+    web = by_policy.add("webs", "a")
+    by_policy.advance(3600)
+    by_policy.modify(web, {"metadata": {"labels": {"policy": policy}}})
+    by_policy.drain()
+    by_policy.delete(web)
+    by_policy.drain()
+    assert [call.handler for call in by_policy.calls()] == ["reconcile", *cleanups]
+
+
+@pytest.mark.rule("8.15")
+def test_an_attached_finalizer_is_not_affected_by_its_raising_condition(by_policy):
+    web = by_policy.add("webs", "a", labels={"policy": "Delete"})
+    by_policy.drain()
+    by_policy.modify(web, {"metadata": {"labels": None}, "spec": {"n": 1}})
+    by_policy.drain()
+    by_policy.delete(web)
+    by_policy.drain()
+    assert [call.handler for call in by_policy.calls()] == ["reconcile", "reconcile", "announce", "drop"]
+
+
+@pytest.mark.rule("8.15")
+def test_a_finalizers_condition_is_checked_on_the_body_that_is_patched(by_policy):
+    by_policy.fail("patch", "webs").delay(5)
+    web = by_policy.add("webs", "a", labels={"policy": "Delete"})
+    by_policy.advance(1)
+    by_policy.modify(web, {"metadata": {"labels": None}})
+    by_policy.advance(100)
+    assert "finalizers" not in by_policy.get(web).metadata
+    assert not by_policy.calls()
+
+
+@pytest.mark.rule("8.15", "8.16")
+@pytest.mark.parametrize(("policy", "is_dropped"), [("Delete", True), ("Retain", False)])
+def test_kopfs_finalizer_causes_no_cleanup_while_the_condition_raises(by_policy, caplog, policy, is_dropped):
+    web = by_policy.add("webs", "a", finalizers=["kopf.zalando.org/KopfFinalizerMarker"])
+    by_policy.delete(web)
+    by_policy.advance(100)
+    assert [call.handler for call in by_policy.calls()] == ["announce"]
+    assert "of the finalizer example.com/drop raised KeyError" in caplog.text
+    by_policy.modify(web, {"metadata": {"labels": {"policy": policy}}})
+    by_policy.advance(1000)
+    assert bool(by_policy.calls("drop")) == is_dropped
+    assert by_policy.metric("opkit_objects_failing") == 0

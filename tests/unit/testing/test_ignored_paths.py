@@ -21,17 +21,8 @@ def check_converges(op, ignore):
 
 
 @pytest.mark.parametrize("check", [check_schema, check_converges])
-@pytest.mark.old_defaults
-def test_an_unused_path_is_logged(event_injector, caplog, check):
-    report = check(start(event_injector, fields(tls=FLAG), reconcile), ["spec.tsl"])
-    message = "'spec.tsl' in ignore matches no field; correct or remove it. The nearest path is 'spec.tls'."
-    assert message in caplog.text
-    assert check is check_converges or message in report
-
-
-@pytest.mark.parametrize("check", [check_schema, check_converges])
-def test_an_unused_path_is_an_error_with_the_defaults(event_injector, check):
-    op = start(event_injector, fields(tls=FLAG), reconcile, defaults="0.4")
+def test_an_unused_path_is_an_error(event_injector, check):
+    op = start(event_injector, fields(tls=FLAG), reconcile)
     with pytest.raises(ValueError, match=r"'data\.cert' in ignore .* is 'data\.certificate'"):
         check(op, "data.cert")
 
@@ -39,7 +30,7 @@ def test_an_unused_path_is_an_error_with_the_defaults(event_injector, check):
 @pytest.mark.parametrize("check", [check_schema, check_converges])
 @pytest.mark.full
 def test_a_childs_field_and_its_parent_are_used(event_injector, check):
-    op = start(event_injector, fields(tls=FLAG), reconcile, defaults="0.4")
+    op = start(event_injector, fields(tls=FLAG), reconcile)
     check(op, ["data", "data.certificate", "metadata.uid"])
 
 
@@ -47,5 +38,5 @@ def test_a_childs_field_and_its_parent_are_used(event_injector, check):
 def test_a_field_that_only_the_schema_has_is_used(event_injector):
     labels = {"type": "object", "additionalProperties": TEXT}
     schema = fields(labels=labels, hosts={"type": "array", "items": fields(tls=FLAG)})
-    op = start(event_injector, schema, reconcile, defaults="0.4")
+    op = start(event_injector, schema, reconcile)
     check_schema(op, ["spec.labels.example.com/team", "spec.hosts[0].tls", "spec.hosts.tls", "status"])

@@ -11,7 +11,6 @@ import uuid
 import zlib
 
 import pytest
-from declarations import Calls, checkpoint, new_registry
 from manifests import config_map, deployment
 
 import opkit
@@ -21,7 +20,7 @@ THINGS = ("example.com", "v1", "things")
 
 @pytest.fixture
 def registry():
-    return new_registry()
+    return opkit.Registry()
 
 
 @pytest.fixture
@@ -49,7 +48,7 @@ def change(op, thing, **spec):
 
 class FakeCloud:
     def __init__(self):
-        self.machines, self.calls, self._numbers = {}, Calls(), itertools.count(1)
+        self.machines, self.calls, self._numbers = {}, opkit.testing.CallLog(), itertools.count(1)
 
     def ensure(self, key):
         self.calls.append(key)
@@ -174,7 +173,7 @@ def test_a_refused_downgrade_and_a_suspension(reconcile, start, last):
 
     op, thing = start(version=1)
     change(op, thing, version=2)
-    checkpoint(op)
+    op.checkpoint()
     change(op, thing, **last)
     assert op.get("configmaps", "a")["data"] == {"version": "2"}
 

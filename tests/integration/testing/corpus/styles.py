@@ -4,8 +4,6 @@ Each test passes without faults. A fault search must pass the correct variant, a
 The file is not named `test_*`, because it runs in a pytest session of its own.
 """
 
-import collections
-import dataclasses
 import json
 import time
 import types
@@ -19,7 +17,6 @@ import pydantic
 import pytest
 import requests
 import responses
-from declarations import USES_DEFAULTS, Calls, new_registry
 from helpers import check_records
 from manifests import config_map
 
@@ -39,7 +36,7 @@ def run(event_injector, bug):
     """Return a function that creates and deletes Sites with a DNS client, and returns the injector."""
 
     def run(dns, names="a", deletes=True):
-        registry = new_registry()
+        registry = opkit.Registry()
 
         @opkit.reconcile(SITES, registry=registry)
         def reconcile(name, cluster, patch):
@@ -76,7 +73,7 @@ class Dns:
     """Record calls in a list with any name."""
 
     def __init__(self, name="calls", kind=list):
-        kind = Calls if name == "calls" else kind
+        kind = opkit.testing.CallLog if name == "calls" else kind
         self.record = vars(self).setdefault(name, kind()).append
 
     def create(self, name):
@@ -232,38 +229,22 @@ def test_list_named_calls(run):
 
 @bugs("skipped")
 def test_filtered_copy_named_calls(run):
-    run(dns := Dns("history", Calls))
+    run(dns := Dns("history", opkit.testing.CallLog))
     calls = [name for verb, name in dns.history if verb == "create"]
     assert calls == ["a"]
 
 
-@pytest.mark.parametrize("bug", ["undeclared" if USES_DEFAULTS else "correct"])
-def test_a_name_declares_repeats_only_without_the_defaults(run):
+@pytest.mark.parametrize("bug", ["undeclared"])
+def test_a_name_declares_no_repeats(run):
     calls = []
     run(client(calls.append), deletes=False)
     assert calls == ["a"]
 
 
 @bugs("skipped")
-def test_counters_named_calls(run):
-    @dataclasses.dataclass(slots=True)
-    class Fake:
-        call_count: int = 0
-
-    fake, calls = Fake(), 0
-    stats = types.SimpleNamespace(calls=collections.Counter())
-
-    def create(name):
-        nonlocal calls
-        calls += 1
-        fake.call_count += 1
-        stats.calls[name] += 1
-
-    run(client(spy := mock.Mock(wraps=create)), deletes=False)
-    if USES_DEFAULTS:
-        assert spy.call_count == 1
-    else:
-        assert (calls, fake.call_count, stats.calls) == (1, 1, {"a": 1})
+def test_the_call_count_of_a_mock(run):
+    run(client(spy := mock.Mock()), deletes=False)
+    assert spy.call_count == 1
 
 
 @bugs("duplicate")
@@ -311,7 +292,7 @@ def test_unittest_assertions(run):
 
 @bugs("stale")
 def test_calls_after_a_missed_state(event_injector, bug):
-    registry, disks = new_registry(), Dns()
+    registry, disks = opkit.Registry(), Dns()
 
     @opkit.reconcile(SITES, registry=registry)
     def reconcile(name, spec, patch):
@@ -337,14 +318,13 @@ def test_calls_after_a_missed_state(event_injector, bug):
 
 @bugs()
 def test_other_calls_after_a_missed_state(event_injector, bug):
-    registry, cloud, calls, sizes = new_registry(), mock.Mock(), collections.Counter(), {}
+    registry, cloud, sizes = opkit.Registry(), mock.Mock(), {}
 
     @opkit.reconcile(SITES, registry=registry)
     def reconcile(name, spec):
         if sizes.get(name) != spec["size"]:
             verb = "resize" if name in sizes else "create"
             getattr(cloud, verb)(name, spec["size"])
-            calls[verb] += 1
             sizes[name] = spec["size"]
 
     op = event_injector(registry)
@@ -354,13 +334,11 @@ def test_other_calls_after_a_missed_state(event_injector, bug):
     op.settle()
     cloud.create.assert_called_once_with("a", 1)
     cloud.resize.assert_called_once_with("a", 2)
-    if not USES_DEFAULTS:
-        assert calls == {"create": 1, "resize": 1}
 
 
 @bugs("lost")
 def test_async_mock_with_uids_and_bodies(event_injector, bug):
-    registry, cloud = new_registry(), mock.AsyncMock()
+    registry, cloud = opkit.Registry(), mock.AsyncMock()
 
     @opkit.reconcile(SITES, registry=registry)
     async def reconcile(site, uid, annotations, cluster):
@@ -378,7 +356,7 @@ def test_async_mock_with_uids_and_bodies(event_injector, bug):
 
 @bugs()
 def test_periodic_calls(event_injector, bug):
-    registry, poll = new_registry(), mock.Mock()
+    registry, poll = opkit.Registry(), mock.Mock()
 
     @opkit.reconcile(SITES, registry=registry)
     def reconcile(name, cluster):
@@ -395,7 +373,7 @@ def test_periodic_calls(event_injector, bug):
 
 @bugs("postponed")
 def test_order_of_one_handlers_calls(event_injector, bug):
-    registry, database = new_registry(), mock.Mock()
+    registry, database = opkit.Registry(), mock.Mock()
 
     @opkit.reconcile(SITES, registry=registry)
     def reconcile(cluster, patch):
@@ -418,7 +396,7 @@ def test_order_of_one_handlers_calls(event_injector, bug):
 @bugs()
 @pytest.mark.parametrize("part", ["typed", "metadata", "json"])
 def test_a_stored_object_as_an_argument(event_injector, bug, part):
-    registry, publish = new_registry(), mock.Mock()
+    registry, publish = opkit.Registry(), mock.Mock()
 
     class Spec(pydantic.BaseModel):
         size: int = 0
@@ -462,7 +440,7 @@ def check_size(op, size):
 
 @bugs("edge")
 def test_helper_that_fails_while_the_operator_is_down(event_injector, bug):
-    registry = new_registry()
+    registry = opkit.Registry()
 
     @opkit.reconcile(SITES, registry=registry)
     def reconcile(name, spec, status, cluster, patch):

@@ -58,7 +58,6 @@ def plan():
     return registry.compile()
 
 
-@pytest.mark.old_defaults
 def test_plan_prints_as_text(plan):
     expected = """
         resource webapps.v1.example.com
@@ -88,18 +87,6 @@ def test_plan_prints_as_text(plan):
 
         startup: start (handlers.py:30)
         probe alive: alive (handlers.py:33)
-
-        defaults not declared; opkit.use_defaults("0.4") is safer
-          when= raises: the handler runs
-          someone else's object: usually adopted
-          retain in an owned Namespace or CRD: the child is still deleted
-          handler timeout: none
-          injected client timeout: the library's own
-          cluster.list: all namespaces
-          an unrecorded external ID: imported
-          an external deletion if a list is forbidden: may go ahead
-          a finalizer waits for the garbage collector: 300 s
-          a list that a handler's own client writes: patch overwrites it
 
         1 resource, 2 controllers, 1 finalizer, 4 watches (cluster-wide or in each namespace); 3 if watches are shared
     """

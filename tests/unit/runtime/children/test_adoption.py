@@ -68,17 +68,18 @@ def tenants(registry, event_injector):
     return start
 
 
-async def sync(cluster, body, manifest):
-    await cluster.sync([manifest])
+async def sync(cluster, body, manifest, adopt=None):
+    await cluster.sync([manifest], adopt=adopt)
 
 
-async def apply(cluster, body, manifest):
-    await cluster.apply(manifest, owner=body, force=True)
+async def apply(cluster, body, manifest, adopt=None):
+    await cluster.apply(manifest, owner=body, force=True, adopt=adopt)
 
 
-async def apply_with_reference(cluster, body, manifest):
+async def apply_with_reference(cluster, body, manifest, adopt=None):
     owner = {"apiVersion": body["apiVersion"], "kind": body["kind"], "name": body.name, "uid": body.uid}
-    await cluster.apply({**manifest, "metadata": {**manifest["metadata"], "ownerReferences": [owner]}}, force=True)
+    meta = {**manifest["metadata"], "ownerReferences": [owner]}
+    await cluster.apply({**manifest, "metadata": meta}, force=True, adopt=adopt)
 
 
 WRITES = [sync, apply, apply_with_reference]
@@ -151,9 +152,10 @@ def test_a_child_is_adopted_for_an_owner_that_the_operator_may_not_read(tenants)
 @pytest.mark.parametrize("plural", PROTECTED)
 @pytest.mark.parametrize("write", WRITES)
 @pytest.mark.full(keep=4)
-@pytest.mark.old_defaults
-def test_a_foreign_object_with_data_gets_the_fields_but_no_owner(tenants, caplog, plural, write):
+def test_an_object_that_was_applied_without_an_owner_gets_the_fields_but_no_owner(tenants, caplog, plural, write):
     async def reconcile(body, spec, cluster):
+        if not op.writes():
+            await cluster.apply(PROTECTED[plural])
         await (write(cluster, body, labeled(PROTECTED[plural])) if spec else cluster.sync([]))
 
     op = tenants(reconcile, [plural])
@@ -173,9 +175,10 @@ def test_a_foreign_object_with_data_gets_the_fields_but_no_owner(tenants, caplog
 
 
 @pytest.mark.rule("7.30")
-@pytest.mark.old_defaults
 def test_a_foreign_namespace_is_written_only_if_it_differs(tenants):
     async def reconcile(cluster):
+        if not op.writes():
+            await cluster.apply(labeled(PROTECTED["namespaces"]))
         await cluster.sync([labeled(PROTECTED["namespaces"])])
 
     op = tenants(reconcile, ["namespaces"])
@@ -248,7 +251,6 @@ def test_a_recreated_owner_adopts_the_children_that_the_operator_created(tenants
 
 
 @pytest.mark.rule("7.30")
-@pytest.mark.old_defaults
 def test_a_copy_of_a_create_only_child_is_not_adopted(tenants):
     async def reconcile(name, cluster):
         await cluster.sync([opkit.create_only(config("generated", name))])
@@ -344,10 +346,9 @@ def test_the_reference_of_a_create_only_child_follows_the_owners_version(tenants
 @pytest.mark.rule("7.30")
 @pytest.mark.parametrize("write", WRITES)
 @pytest.mark.parametrize("selector", [None, "tenant=a"])
-@pytest.mark.old_defaults
 def test_every_adoption_is_logged_and_posted_once(tenants, caplog, write, selector):
     async def reconcile(body, cluster):
-        await write(cluster, body, labeled(config()))
+        await write(cluster, body, labeled(config()), adopt=True)
 
     caplog.set_level("INFO")
     op = tenants(reconcile, [opkit.watch("configmaps", label_selector=selector)])

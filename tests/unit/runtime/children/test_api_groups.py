@@ -3,7 +3,6 @@
 import pytest
 
 import opkit
-from tests.support.defaults import old_defaults
 
 pytestmark = pytest.mark.rule("7.30", "7.37")
 
@@ -22,9 +21,7 @@ def child_of(method, namespace="default"):
 def start(event_injector, registry):
     """Return a function that starts an operator, which writes the same ConfigMap for both kinds."""
 
-    def start(method, *, adopt=False, is_declared=False):
-        if is_declared:
-            opkit.use_defaults("0.4", registry)
+    def start(method, *, adopt=False):
 
         async def reconcile(body, cluster):
             _, name, namespace = child_of(method, body.namespace)
@@ -56,12 +53,10 @@ def restore_child(op, *, namespace="default", operator="opkit", kind="Database.p
 
 
 @each_method
-@pytest.mark.parametrize(
-    "options", [old_defaults({}), {"adopt": None, "is_declared": True}], ids=["adopt=False", "0.4"]
-)
+@pytest.mark.parametrize("adopt", [False, None])
 @pytest.mark.full(keep=2)
-def test_only_an_owner_in_the_same_group_gets_an_orphan(start, method, options):
-    op = start(method, **options)
+def test_only_an_owner_in_the_same_group_gets_an_orphan(start, method, adopt):
+    op = start(method, adopt=adopt)
     add_database(op, POSTGRES)
     op.delete((POSTGRES, "shop"), propagation="orphan")
     op.settle()
@@ -85,7 +80,7 @@ def test_a_child_without_a_reference_stays_with_its_owner(start, method, adopt):
 
 @pytest.mark.parametrize("method", ["sync", "create_only", "apply"])
 def test_adopt_moves_an_orphan_to_another_group(start, method):
-    op = start(method, adopt=True, is_declared=True)
+    op = start(method, adopt=True)
     origin = {"opkit/origin": "opkit:default/data:Database/shop:gone", KIND: "Database.postgres.example.com"}
     child = op.add("configmaps", "data", annotations=origin)
     assert add_database(op, MYSQL) is None
@@ -95,14 +90,14 @@ def test_adopt_moves_an_orphan_to_another_group(start, method):
 @pytest.mark.parametrize("namespace", ["default", "kube-public"], ids=["restored", "cloned"])
 @pytest.mark.parametrize("resource", [POSTGRES, MYSQL])
 def test_only_an_owner_in_the_same_group_gets_a_restored_child(start, namespace, resource):
-    op = start("sync", adopt=None, is_declared=True)
+    op = start("sync", adopt=None)
     restore_child(op, namespace=namespace)
     assert isinstance(add_database(op, resource, namespace), opkit.AlreadyOwned) == (resource == MYSQL)
 
 
 @pytest.mark.parametrize(
     ("operator", "adopt", "is_rejected"),
-    [("opkit", False, False), ("other", False, True), old_defaults("other", None, False), ("other", True, False)],
+    [("opkit", False, False), ("other", False, True), ("other", None, True), ("other", True, False)],
 )
 def test_without_a_recorded_group_the_operators_name_decides(start, operator, adopt, is_rejected):
     op = start("sync", adopt=adopt)

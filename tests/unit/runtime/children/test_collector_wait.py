@@ -223,7 +223,6 @@ def test_children_without_an_owner_reference_do_not_wait(event_injector, registr
 
 
 def test_a_long_wait_gets_a_warning_whose_remedy_works(event_injector, registry, finalizer):
-    opkit.use_defaults("0.4", registry=registry)
     started = declare_backup(finalizer)
     op = event_injector(registry)
     add_and_delete(op)
@@ -234,17 +233,3 @@ def test_a_long_wait_gets_a_warning_whose_remedy_works(event_injector, registry,
     op.drain()
     finish(op)
     assert len(started) == 1
-
-
-@pytest.mark.old_defaults
-def test_without_the_new_defaults_a_mutual_wait_ends(event_injector, registry, finalizer, caplog):
-    @finalizer
-    async def release(cluster, body):
-        await cluster.apply(job(), owner=body)
-        await cluster.patch(*BLOCKER, None, NO_FINALIZERS)
-
-    op = event_injector(registry)
-    add_and_delete(op)
-    op.advance(400)
-    assert not op.exists(APP)
-    assert caplog.text.count('declare opkit.use_defaults("0.4"), or delete in the background') == 1

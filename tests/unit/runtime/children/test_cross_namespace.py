@@ -5,7 +5,6 @@ import shlex
 import pytest
 
 import opkit
-from tests.support.defaults import DEFAULTS
 
 APPS = ("example.com", "v1", "apps")
 OWNS = ["secrets", "clusterroles.rbac.authorization.k8s.io"]
@@ -418,7 +417,6 @@ def test_a_missing_namespace_delays_the_pruning_of_data(site):
 
 
 @pytest.mark.rule("7.30")
-@pytest.mark.parametrize("defaults", DEFAULTS)
 @pytest.mark.parametrize(
     ("child", "start_of_command"),
     [
@@ -427,11 +425,7 @@ def test_a_missing_namespace_delays_the_pruning_of_data(site):
     ],
     ids=["namespaced", "cluster-scoped"],
 )
-def test_the_error_has_the_command_that_hands_an_object_over(
-    event_injector, registry, defaults, child, start_of_command
-):
-    if defaults:
-        opkit.use_defaults(defaults, registry)
+def test_the_error_has_the_command_that_hands_an_object_over(event_injector, registry, child, start_of_command):
     op = event_injector(declare(registry))
     app = populate(op, ["one"], role=True, adopt=True)
     uid = op.get(op.add(*child)).uid

@@ -264,12 +264,12 @@ def test_an_unlisted_retained_child_stays_if_its_annotation_is_removed(site):
 
 
 @pytest.mark.parametrize("value", ["true", "retained"])
-@pytest.mark.old_defaults
 def test_a_foreign_object_with_the_annotation_is_not_adopted(site, caplog, value):
     child = site.op.add("configmaps", "web", annotations={"opkit/keep": value})
+    before = site.op.get(child)
     site.sync(config("default", "a"))
-    assert site.op.get(child)["data"] == {"a": "1"}
-    assert "remove its annotation opkit/keep, and use cluster.sync(..., adopt=True)" in caplog.text
+    assert site.op.get(child) == before
+    assert "already exists, and is not on record as a child" in caplog.text
     site.delete_owner()
     assert site.op.exists(child)
 

@@ -6,7 +6,6 @@ import pydantic
 import pytest
 
 import opkit
-from tests.support.defaults import DEFAULTS
 from tests.unit.runtime.children.test_keeping import CLAIM
 from tests.unit.runtime.children.test_shapes import APPS, deployment, manifest
 from tests.unit.sharedqueue.group import Group
@@ -56,13 +55,11 @@ def declare(registry, write=WRITES["sync"], **watch):
         await write(cluster, body, secondary)
 
 
-@pytest.fixture(params=DEFAULTS)
-def start(request, registry, event_injector):
+@pytest.fixture
+def start(registry, event_injector):
     """Return a function that starts an operator with one worker, whose App has a claim and then gets a state."""
 
     def start(state, *args, **watch):
-        if request.param:
-            opkit.use_defaults(request.param, registry=registry)
         declare(registry, *args, **watch)
         settings = opkit.Settings()
         settings.parallel.limit = 1

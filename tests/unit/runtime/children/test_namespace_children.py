@@ -22,9 +22,7 @@ CRD = {
 
 @pytest.fixture
 def start(registry, event_injector):
-    def start(*groups, defaults="0.4", cross_namespace=False, adopt=None):
-        if defaults:
-            opkit.use_defaults(defaults, registry=registry)
+    def start(*groups, cross_namespace=False, adopt=None):
         owns = ["namespaces", "secrets", "customresourcedefinitions", "widgets.v1.example.com"]
 
         @opkit.resource("teams.v1.example.com", namespaced=False, registry=registry)
@@ -57,17 +55,6 @@ def test_a_retained_child_in_an_ordinary_one_is_rejected(start, groups, containe
     op.drain()
     assert f"would be deleted with its {container}; wrap that in opkit.retain too" in str(op.calls()[-1].error)
     assert not op.list("secrets")
-
-
-@pytest.mark.rule("7.30")
-@pytest.mark.old_defaults
-def test_a_program_without_defaults_gets_one_warning(start, caplog):
-    op = start([NAMESPACE, opkit.retain(SECRET)], defaults=None)
-    op.settle()
-    op.trigger(("teams", "shop"))
-    op.settle()
-    assert op.exists("secrets", "key", "shop")
-    assert caplog.text.count("secrets/key is retained, but would be deleted with its Namespace shop") == 1
 
 
 @pytest.mark.rule("7.30")

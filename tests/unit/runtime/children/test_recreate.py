@@ -7,7 +7,6 @@ import logging
 import pytest
 
 import opkit
-from tests.support.defaults import DEFAULTS
 from tests.support.drift_cases import manifest
 from tests.support.immutable_cases import KEPT, OWNS, REPLACED, binding, claim, config, database, job, workload
 
@@ -70,10 +69,8 @@ class Scene:
         return {**body, "metadata": {key: body["metadata"][key] for key in ("name", "labels", "annotations")}}
 
 
-@pytest.fixture(params=DEFAULTS)
-def scene(request, registry, event_injector):
-    if request.param:
-        opkit.use_defaults(request.param, registry)
+@pytest.fixture
+def scene(registry, event_injector):
     return Scene(registry, event_injector)
 
 

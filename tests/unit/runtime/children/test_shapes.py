@@ -120,8 +120,6 @@ def history(seed):
     chosen = {name: dict(common) for name in NAMES}
     results = []
     registry = opkit.Registry()
-    if seed % 2:
-        opkit.use_defaults("0.4", registry=registry)
 
     @opkit.reconcile(APPS, owns=OWNS, cross_namespace=seed % 3 == 0, registry=registry)
     async def reconcile(name, body, cluster):
@@ -170,7 +168,6 @@ def history(seed):
 @pytest.mark.rule("7.25")
 @pytest.mark.parametrize("seed", seeds(40))
 @pytest.mark.full(keep=2)
-@pytest.mark.old_defaults  # odd seeds declare the newest
 def test_shapes_skip_exactly_what_the_full_comparison_skips(seed, monkeypatch, mocker):
     skip = mocker.spy(Executor, "skip")
     with_shapes = history(seed)

@@ -256,17 +256,6 @@ def test_an_unsynced_cache_delays_pruning(event_injector, lister):
     assert names(op) == ["new"]
 
 
-@pytest.mark.old_defaults
-def test_an_adoption_is_logged(event_injector, lister, caplog):
-    caplog.set_level("INFO")
-    op = event_injector(lister)
-    op.add("configmaps", "x")
-    op.drain()
-    want(op, "x", "y")
-    assert op.get("configmaps", "x").metadata["ownerReferences"][0]["name"] == "a"
-    assert caplog.text.count("Adopting ConfigMap") == 1
-
-
 def test_a_failed_deletion_is_retried(event_injector, lister):
     op = event_injector(lister)
     want(op, "x")
@@ -487,8 +476,7 @@ def test_a_create_only_child_is_recreated_and_pruned(event_injector, generator):
 
 @pytest.mark.rule("13.13")
 @pytest.mark.parametrize("races", [False, True])
-@pytest.mark.old_defaults
-def test_a_provided_object_is_used_but_not_adopted(event_injector, generator, races):
+def test_a_provided_object_is_not_adopted(event_injector, generator, races):
     op = event_injector(generator)
     if races:
         op.fail("create", "secrets").delay(5)
@@ -497,7 +485,7 @@ def test_a_provided_object_is_used_but_not_adopted(event_injector, generator, ra
     before = op.get("secrets", "password")
     want(op)
     op.settle()
-    assert op.get("apps", "a").status["data"] == {"value": "eA=="}
+    assert isinstance(op.calls()[-1].error, opkit.AlreadyOwned)
     op.modify(("apps", "a"), {"spec": {"drop": True}})
     op.settle()
     op.delete(("apps", "a"))
@@ -771,7 +759,6 @@ def test_a_crd_may_be_followed_by_its_objects(sync_of):
 
 @pytest.mark.rule("13.22", "25.3")
 def test_a_crd_is_created_once_the_test_has_deleted_the_guessed_one(event_injector, registry):
-    opkit.use_defaults("0.4", registry)
     part = {"apiVersion": "example.com/v1", "kind": "Part", "metadata": {"name": "p", "namespace": "default"}}
 
     @opkit.reconcile("nodes", owns=["customresourcedefinitions", "parts.v1.example.com"], registry=registry)

@@ -18,10 +18,8 @@ def service():
 def start(event_injector, service):
     """Return a function that starts a cluster. `spec.bucket` is a name by which to adopt the resource."""
 
-    def start(is_plain=False, has_find=True, defaults=None, selector=None, **options):
+    def start(is_plain=False, has_find=True, selector=None, **options):
         registry = opkit.Registry()
-        if defaults:
-            opkit.use_defaults(defaults, registry=registry)
 
         def finder(spec):
             return (lambda token: service.find(spec.get("bucket", token))) if has_find else None

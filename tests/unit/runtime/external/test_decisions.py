@@ -22,7 +22,7 @@ from opkit._runtime.external.phases import RecordEvidence, absence, decide_phase
 OBJECT = {"metadata": {"uid": "own", "namespace": "default", "name": "a"}}
 SOURCES = {
     "own": {"uid": "own", "path": "default/a", "crd": "here"},
-    "own-0.2.0": {"uid": "own"},
+    "own-short": {"uid": "own"},
     "predecessor": {"uid": "old", "path": "default/a", "crd": "here"},
     "other-cluster": {"uid": "old", "path": "default/a", "crd": "there"},
     "other-name": {"uid": "old", "path": "default/b", "crd": "here"},
@@ -61,43 +61,40 @@ def peer_of(source, phase, state="live"):
 
 @pytest.mark.rule("24.10", "24.13", "25.8")
 @table("""
-    source         phase        value  writer    undeclared   declared
-    none           -            r1     client    imported     unconfirmed
-    none           -            r1     operator  imported     unconfirmed
-    none           -            r1     find      imported     imported
-    own            creating     r1     operator  created      created
-    own            creating     r1     client    created      unconfirmed
-    own-0.2.0      creating     r1     client    created      created
-    own            created      r1     client    created      created
-    own            created      r2     client    imported     unconfirmed
-    own            imported     r1     client    imported     imported
-    own            imported     r2     operator  imported     unconfirmed
-    own            restored     r1     client    restored     restored
-    own            shared       r1     find      shared       shared
-    own            shared       r2     client    imported     unconfirmed
-    own            unconfirmed  r1     find      unconfirmed  unconfirmed
-    own            rejected     r1     client    imported     unconfirmed
-    own            forgotten    r1     client    imported     imported
-    own            forgotten    r2     client    imported     unconfirmed
-    predecessor    created      r1     client    restored     restored
-    predecessor    imported     r1     client    restored     restored
-    predecessor    created      r2     client    imported     unconfirmed
-    predecessor    creating     r1     client    restored     unconfirmed
-    predecessor    shared       r1     client    shared       shared
-    predecessor    unconfirmed  r1     client    unconfirmed  unconfirmed
-    other-cluster  created      r1     find      shared       shared
-    other-name     created      r1     client    shared       shared
-    other-name     unconfirmed  r1     client    shared       shared
+    source         phase        value  writer    expected
+    none           -            r1     client    unconfirmed
+    none           -            r1     operator  unconfirmed
+    none           -            r1     find      imported
+    own            creating     r1     operator  created
+    own            creating     r1     client    unconfirmed
+    own-short      creating     r1     client    created
+    own            created      r1     client    created
+    own            created      r2     client    unconfirmed
+    own            imported     r1     client    imported
+    own            imported     r2     operator  unconfirmed
+    own            restored     r1     client    restored
+    own            shared       r1     find      shared
+    own            shared       r2     client    unconfirmed
+    own            unconfirmed  r1     find      unconfirmed
+    own            rejected     r1     client    unconfirmed
+    own            forgotten    r1     client    imported
+    own            forgotten    r2     client    unconfirmed
+    predecessor    created      r1     client    restored
+    predecessor    imported     r1     client    restored
+    predecessor    created      r2     client    unconfirmed
+    predecessor    creating     r1     client    unconfirmed
+    predecessor    shared       r1     client    shared
+    predecessor    unconfirmed  r1     client    unconfirmed
+    other-cluster  created      r1     find      shared
+    other-name     created      r1     client    shared
+    other-name     unconfirmed  r1     client    shared
 """)
-def test_the_phase_of_an_object_with_an_id(source, phase, value, writer, undeclared, declared):
+def test_the_phase_of_an_object_with_an_id(source, phase, value, writer, expected):
     facts = {"raw": OBJECT, "record": record_of(source, phase), "value": value, "crd": "here"}
     facts |= {"is_result": writer == "find", "is_stored_by_operator": writer == "operator"}
-    for requires_ownership_record, expected in ((False, undeclared), (True, declared)):
-        assert decide_phase(RecordEvidence(**facts, requires_ownership_record=requires_ownership_record)) == expected
-        marked = decide_phase(
-            RecordEvidence(**facts, requires_ownership_record=requires_ownership_record, is_marked=True)
-        )
-        assert marked == ("imported" if expected in ("shared", "unconfirmed") else expected)
+    assert decide_phase(RecordEvidence(**facts)) == expected
+    marked = decide_phase(RecordEvidence(**facts, is_marked=True))
+    assert marked == ("imported" if expected in ("shared", "unconfirmed") else expected)
 
 
 @pytest.mark.rule("24.4", "24.5", "24.9", "24.12")
@@ -126,26 +123,23 @@ def test_the_next_step_for_an_object_without_an_id(source, phase, reason, withou
 
 @pytest.mark.rule("24.14")
 @table("""
-    lists       defaults  creator  other_owner  recovery  adoption
-    complete    0.4       DELETE   DELETE       STORE     STORE
-    gone        0.4       DELETE   DELETE       STORE     STORE
-    failed      none      RETRY    RETRY        RETRY     RETRY
-    brief       none      RETRY    RETRY        RETRY     RETRY
-    maybe-gone  0.4       DELETE   KEEP         STORE     RETRY
-    uncached    none      DELETE   KEEP         STORE     RETRY
-    uncached    0.4       KEEP     KEEP         STORE     RETRY
-    no-Role     none      DELETE   RETRY        STORE     RETRY
-    no-Role     0.4       RETRY    RETRY        RETRY     RETRY
+    lists       creator  other_owner  recovery  adoption
+    complete    DELETE   DELETE       STORE     STORE
+    gone        DELETE   DELETE       STORE     STORE
+    failed      RETRY    RETRY        RETRY     RETRY
+    brief       RETRY    RETRY        RETRY     RETRY
+    maybe-gone  DELETE   KEEP         STORE     RETRY
+    uncached    KEEP     KEEP         STORE     RETRY
+    no-Role     RETRY    RETRY        RETRY     RETRY
 """)
 def test_each_phase_with_complete_and_incomplete_lists(lists, defaults, creator, other_owner, recovery, adoption):
-    requires_complete_lists = defaults == "0.4"
     expected = {"created": creator, "imported": other_owner, "restored": other_owner}
     for phase, action in (expected | {"shared": "KEEP", "unconfirmed": "KEEP"}).items():
-        evidence = DeletionEvidence(Phase(phase), gaps=LISTS[lists], requires_complete_lists=requires_complete_lists)
+        evidence = DeletionEvidence(Phase(phase), gaps=LISTS[lists])
         assert decide_deletion(evidence).name == action
     usage = Usage(gaps=LISTS[lists])
-    assert decide_adoption(usage, is_creator=True, requires_complete_lists=requires_complete_lists).name == recovery
-    assert decide_adoption(usage, is_creator=False, requires_complete_lists=requires_complete_lists).name == adoption
+    assert decide_adoption(usage, is_creator=True).name == recovery
+    assert decide_adoption(usage, is_creator=False).name == adoption
 
 
 @pytest.mark.rule("24.11")

@@ -15,6 +15,7 @@ from tests.unit.runtime.external.support import (
     export,
     in_old_format,
     lose,
+    mark,
     warnings,
 )
 
@@ -139,7 +140,6 @@ def test_a_copy_whose_status_arrives_late_deletes_only_what_it_created(start, se
 @pytest.mark.rule("24.10")
 @pytest.mark.parametrize("is_handed_over", [False, True])
 @pytest.mark.parametrize("spec", [{}, {"bucket": "photos"}], ids=["with status", "adopted"])
-@pytest.mark.old_defaults
 def test_another_cluster_deletes_a_resource_only_after_a_handover(start, service, is_handed_over, spec):
     op = start()
     other = start(seed=1)
@@ -147,12 +147,12 @@ def test_another_cluster_deletes_a_resource_only_after_a_handover(start, service
     if not spec:
         other.modify_status(app, {"id": "r1"})
     other.drain()
-    assert f"{KEY}-" in warnings(other)["ExternalResourceShared"]
+    assert f"opkit/owns-id={other.get(app).uid}" in warnings(other)["ExternalResourceShared"]
     backup = export(other, app)  # restoring the copy in its own cluster does not make it the owner
     lose(other, app)
     other.modify_status(app := other.add(backup), {"id": "r1"})
     if is_handed_over:
-        annotate(other, app, None)
+        mark(other, app)
     delete(other, app)
     assert list(service.tokens) == ([] if is_handed_over else ["r1"])
 
@@ -180,20 +180,6 @@ def test_a_restored_resource_is_shared_if_the_crd_cannot_be_read(start, service)
     delete(op, app)
     assert list(service.tokens) == ["r1"]
     assert "ExternalResourceShared" in warnings(op)
-
-
-@pytest.mark.rule("24.11")
-@pytest.mark.old_defaults
-def test_the_old_object_can_be_deleted_after_a_handover(start, service):
-    op = start()
-    old = create(op)
-    op.modify_status(new := op.add(export(op, old, name="b")), {"id": "r1"})
-    op.drain()
-    annotate(op, new, None)
-    delete(op, old)
-    assert list(service.tokens) == ["r1"]
-    delete(op, new)
-    assert service.tokens == {}
 
 
 @pytest.mark.rule("24.2", "24.11")
@@ -341,16 +327,6 @@ def test_an_object_whose_id_was_overwritten_deletes_only_its_own_resource(start,
     assert list(service.tokens) == ["r1"]
 
 
-@pytest.mark.rule("24.10")
-@pytest.mark.old_defaults
-def test_an_id_that_an_administrator_has_replaced_is_deleted_with_the_object(start, service):
-    op = start()
-    app = create(op)
-    op.modify_status(app, {"id": service.create("by an administrator")})
-    delete(op, app)
-    assert list(service.tokens) == ["r1"]
-
-
 @pytest.mark.rule("24.11")
 def test_a_delete_handler_gets_no_id_that_only_an_edited_annotation_claims(event_injector, registry, service):
     """The object is gone, so its `managedFields` can't show who stored the ID."""
@@ -402,13 +378,13 @@ def test_a_restored_object_that_loses_its_id_creates_nothing(start, service):
 
 
 @pytest.mark.rule("24.10")
-@pytest.mark.old_defaults
 def test_a_copy_imports_an_id_that_is_set_after_a_rejected_creation(start, service):
     op = start()
     backup = export(op, create(op), name="b")
     service.faults = [(opkit.NotCreated("over quota"), False)]
     duplicate = op.add(backup)
     op.drain()
+    mark(op, duplicate)
     op.modify_status(duplicate, {"id": service.create("by an administrator")})
     op.advance(60)
     assert "ExternalResourceImported" in [event["reason"] for event in op.list("events")]

@@ -3,7 +3,6 @@
 import pytest
 
 import opkit
-from tests.support.defaults import DEFAULTS, old_defaults
 from tests.unit.runtime.external.support import (
     APPS,
     create,
@@ -90,19 +89,18 @@ def test_a_failed_list_is_retried_with_its_reason(start, service, status, namesp
 
 @pytest.mark.rule("24.14")
 @pytest.mark.parametrize(
-    ("namespace", "origin", "defaults", "result"),
+    ("namespace", "origin", "result"),
     [
-        ("deleted", "imported", "0.4", "deleted"),
-        ("unreadable", "created", "0.4", "deleted"),
-        old_defaults("unreadable", "imported", None, "kept"),
-        old_defaults("exists", "created", None, "deleted"),
-        ("exists", "created", "0.4", "waits"),
-        old_defaults("exists", "imported", None, "waits"),
+        ("deleted", "imported", "deleted"),
+        ("unreadable", "created", "deleted"),
+        ("unreadable", "imported", "kept"),
+        ("exists", "created", "waits"),
+        ("exists", "imported", "waits"),
     ],
 )
 @pytest.mark.full(keep=2)
-def test_a_namespace_that_stays_forbidden(start, service, forbid_trial, mocker, namespace, origin, defaults, result):
-    op = start(defaults=defaults, namespaces=TWO_NAMESPACES)
+def test_a_namespace_that_stays_forbidden(start, service, forbid_trial, mocker, namespace, origin, result):
+    op = start(namespaces=TWO_NAMESPACES)
     app = create(op) if origin == "created" else add_imported(op, service.create("manual"))
     if namespace == "unreadable":
         op.fail("get", "namespaces").times(100, status=403)
@@ -120,9 +118,9 @@ def test_a_namespace_that_stays_forbidden(start, service, forbid_trial, mocker, 
 
 
 @pytest.mark.rule("24.14")
-@pytest.mark.parametrize(("defaults", "restarts"), [old_defaults(None, False), ("0.4", True)])
-def test_a_resource_that_was_handed_to_a_forbidden_namespace_is_kept(start, service, forbid_trial, defaults, restarts):
-    op = start(defaults=defaults, namespaces=TWO_NAMESPACES)
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_resource_that_was_handed_to_a_forbidden_namespace_is_kept(start, service, forbid_trial, restarts):
+    op = start(namespaces=TWO_NAMESPACES)
     op.fail("get", "namespaces").times(100, status=403)
     old = create(op)
     add_imported(op, "r1", namespace="trial")
@@ -166,7 +164,7 @@ def test_a_404_allows_a_deletion_only_if_the_crd_is_gone(with_delete_handler, se
 @pytest.mark.parametrize("interval", [0, 120])
 @pytest.mark.parametrize(
     "options",
-    [old_defaults({}), {"selector": "!other", "defaults": "0.4"}, old_defaults({"namespaces": TWO_NAMESPACES})],
+    [{}, {"selector": "!other"}, {"namespaces": TWO_NAMESPACES}],
     ids=str,
 )
 @pytest.mark.full(keep=2)
@@ -323,7 +321,7 @@ def test_a_retried_delete_handler_sees_a_restored_object(with_delete_handler, se
 
 @pytest.mark.rule("24.14", "25.8")
 def test_an_overwritten_id_needs_the_same_evidence_as_any_deletion(start, service, forbid_trial):
-    op = start(defaults="0.4", namespaces=TWO_NAMESPACES)
+    op = start(namespaces=TWO_NAMESPACES)
     op.fail("get", "namespaces").times(100, status=403)
     old = create(op)
     add_imported(op, "r1", namespace="trial")
@@ -335,11 +333,10 @@ def test_an_overwritten_id_needs_the_same_evidence_as_any_deletion(start, servic
 
 
 @pytest.mark.rule("24.12")
-@pytest.mark.parametrize("defaults", DEFAULTS)
-def test_a_run_that_becomes_outdated_during_the_list_adopts_nothing(start, service, defaults):
+def test_a_run_that_becomes_outdated_during_the_list_adopts_nothing(start, service):
     service.create("wrong")
     right = service.create("right")
-    op = start(defaults=defaults)
+    op = start()
     op.drain()
     op.fail("list", "apps").delay(1)
     app = create(op, bucket="wrong")

@@ -1,11 +1,12 @@
 """Test how an object gains and loses the right to delete its external resource."""
 
+import hashlib
+import json
 import re
 
 import pytest
 
 import opkit
-from tests.support.defaults import DEFAULTS, old_defaults
 from tests.unit.runtime.external.support import (
     APPS,
     KEY,
@@ -18,13 +19,11 @@ from tests.unit.runtime.external.support import (
     warnings,
 )
 
-with_both_defaults = pytest.mark.parametrize("defaults", DEFAULTS)
 
-
-def restore_elsewhere(start, defaults, **spec):
+def restore_elsewhere(start, **spec):
     """Return a second cluster, and its copy of an object whose resource is r1."""
-    first = start(defaults=defaults)
-    op = start(defaults=defaults, seed=1)
+    first = start()
+    op = start(seed=1)
     app = op.add(export(first, create(first, **spec)))
     op.modify_status(app, {"id": "r1"})
     op.drain()
@@ -43,7 +42,7 @@ def follow(op, app, message):
 @pytest.mark.parametrize("is_reconciled", [False, True])
 @pytest.mark.full(keep=2)
 def test_removing_the_record_hands_nothing_over(start, service, spec, is_reconciled):
-    op, app = restore_elsewhere(start, "0.4", **spec)
+    op, app = restore_elsewhere(start, **spec)
     annotate(op, app, None)
     if is_reconciled:
         op.drain()
@@ -52,40 +51,24 @@ def test_removing_the_record_hands_nothing_over(start, service, spec, is_reconci
     assert "no record shows" in warnings(op)["ExternalResourceKept"]
 
 
-@pytest.mark.rule("2.6", "24.10")
-@pytest.mark.parametrize("is_reconciled", [False, True])
-@pytest.mark.old_defaults
-def test_without_the_defaults_removing_the_record_is_a_handover_with_a_warning(start, service, is_reconciled):
-    op, app = restore_elsewhere(start, None)
-    annotate(op, app, None)
-    if not is_reconciled:
-        op.delete(app)
-    op.drain()
-    assert re.search("will now delete the resource.*use_defaults", warnings(op)["ExternalResourceImported"])
-    if is_reconciled:
-        delete(op, app)
-    assert service.tokens == {}
-
-
 @pytest.mark.rule("25.8")
 @pytest.mark.parametrize("is_plain", [False, True])
 def test_an_object_that_lost_its_record_keeps_working_and_is_told_how_to_regain_it(start, service, is_plain):
-    op = start(is_plain, defaults="0.4")
+    op = start(is_plain)
     app = create(op)
     annotate(op, app, None)
     op.drain()
     assert (op.calls()[-1].outcome, op.get(app).status["id"]) == ("success", "r1")
-    assert " phase=shared unconfirmed=true " in op.get(app).annotations[KEY]  # 0.3.0 knows only the first
+    assert " phase=shared unconfirmed=true " in op.get(app).annotations[KEY]
     follow(op, app, warnings(op)["ExternalResourceUnconfirmed"])
     delete(op, app)
     assert (service.created, service.tokens) == (1, {})
 
 
 @pytest.mark.rule("24.13")
-@with_both_defaults
 @pytest.mark.parametrize("is_reconciled", [False, True])
-def test_the_mark_hands_a_resource_over(start, service, defaults, is_reconciled):
-    op, app = restore_elsewhere(start, defaults)
+def test_the_mark_hands_a_resource_over(start, service, is_reconciled):
+    op, app = restore_elsewhere(start)
     mark(op, app)
     if is_reconciled:
         op.drain()
@@ -96,12 +79,11 @@ def test_the_mark_hands_a_resource_over(start, service, defaults, is_reconciled)
 
 
 @pytest.mark.rule("24.13")
-@with_both_defaults
 @pytest.mark.parametrize("original", ["recorded", "lost its record", "lost its status"])
 @pytest.mark.parametrize("claim", ["none", "status", "adopt"])
 @pytest.mark.full(keep=4)
-def test_the_mark_gives_no_access_to_the_resource_of_another_object(start, service, defaults, original, claim):
-    op = start(defaults=defaults)
+def test_the_mark_gives_no_access_to_the_resource_of_another_object(start, service, original, claim):
+    op = start()
     app = create(op, bucket="photos")
     if original == "lost its status":
         op.modify_status(app, {"id": None})
@@ -117,12 +99,11 @@ def test_the_mark_gives_no_access_to_the_resource_of_another_object(start, servi
 
 
 @pytest.mark.rule("24.13")
-@with_both_defaults
-def test_a_mark_in_a_backup_has_no_effect(start, service, defaults):
-    first = start(defaults=defaults)
+def test_a_mark_in_a_backup_has_no_effect(start, service):
+    first = start()
     original = create(first)
     mark(first, original)
-    op = start(defaults=defaults, seed=1)
+    op = start(seed=1)
     app = op.add(export(first, original))
     op.modify_status(app, {"id": "r1"})
     op.drain()
@@ -132,9 +113,8 @@ def test_a_mark_in_a_backup_has_no_effect(start, service, defaults):
 
 
 @pytest.mark.rule("24.11", "24.13")
-@with_both_defaults
-def test_the_old_object_keeps_a_resource_that_was_handed_over(start, service, defaults):
-    op = start(defaults=defaults)
+def test_the_old_object_keeps_a_resource_that_was_handed_over(start, service):
+    op = start()
     old = create(op)
     new = op.add(export(op, old, name="b"))
     op.modify_status(new, {"id": "r1"})
@@ -154,7 +134,7 @@ def test_the_old_object_keeps_a_resource_that_was_handed_over(start, service, de
 def test_an_id_that_another_client_writes_gives_no_right(start, service, state, is_reconciled):
     foreign = service.create("of another cluster")
     service.faults = [(TimeoutError(), False)] if state == "creating" else []
-    op = start(defaults="0.4")
+    op = start()
     app = create(op)
     if state == "marked":
         mark(op, app)
@@ -171,7 +151,6 @@ def test_an_id_that_another_client_writes_gives_no_right(start, service, state, 
 @pytest.mark.parametrize("writer", ["handler", "restore"])
 def test_only_the_operator_can_update_an_id_with_several_fields(event_injector, registry, writer):
     deleted = []
-    opkit.use_defaults("0.4", registry=registry)
     opkit.finalizer(*APPS, name="example.com/x", registry=registry)(lambda status: deleted.append(status.get("id")))
 
     @opkit.reconcile(*APPS, registry=registry)
@@ -195,7 +174,7 @@ def test_only_the_operator_can_update_an_id_with_several_fields(event_injector, 
 def test_no_fault_costs_an_object_its_right(start, service, spec):
     if spec:
         service.create("photos")
-    op = start(defaults="0.4")
+    op = start()
     app = op.add("apps", "a", spec=spec)
     op.settle()
     assert op.get(app).status["id"] == "r1"
@@ -205,11 +184,10 @@ def test_no_fault_costs_an_object_its_right(start, service, spec):
 
 
 @pytest.mark.rule("24.2")
-@with_both_defaults
 @pytest.mark.parametrize("handover", ["mark", "removed record"])
 @pytest.mark.full(keep=2)
-def test_clearing_an_imported_id_warns_of_the_second_resource(start, service, defaults, handover):
-    op, app = restore_elsewhere(start, defaults)
+def test_clearing_an_imported_id_warns_of_the_second_resource(start, service, handover):
+    op, app = restore_elsewhere(start)
     mark(op, app) if handover == "mark" else annotate(op, app, None)
     op.drain()
     op.modify_status(app, {"id": None})
@@ -220,22 +198,16 @@ def test_clearing_an_imported_id_warns_of_the_second_resource(start, service, de
 
 
 @pytest.mark.rule("24.10", "25.8")
-@pytest.mark.parametrize(("defaults", "reason"), [old_defaults(None, "Imported"), ("0.4", "Unconfirmed")])
-def test_a_lost_response_does_not_lose_the_warning(start, defaults, reason):
-    op, app = restore_elsewhere(start, defaults)
+def test_a_lost_response_does_not_lose_the_warning(start):
+    op, app = restore_elsewhere(start)
     op.fail("patch", "apps").reply_lost()
     annotate(op, app, None)
     op.advance(10)
-    assert f"ExternalResource{reason}" in warnings(op)
+    assert "ExternalResourceUnconfirmed" in warnings(op)
 
 
 @pytest.mark.rule("24.11")
-@with_both_defaults
-def test_the_finalizer_of_a_copy_cannot_adopt_the_originals_resource(
-    start, event_injector, registry, service, defaults
-):
-    if defaults:
-        opkit.use_defaults(defaults, registry=registry)
+def test_the_finalizer_of_a_copy_cannot_adopt_the_originals_resource(start, event_injector, registry, service):
     opkit.reconcile(*APPS, registry=registry)(lambda: None)
 
     @opkit.finalizer(*APPS, registry=registry)
@@ -249,3 +221,14 @@ def test_the_finalizer_of_a_copy_cannot_adopt_the_originals_resource(
     op.drain()
     assert list(service.tokens) == ["r1"]
     assert "use lookup() in a finalizer" in str(op.calls("cleanup")[-1].error)
+
+
+@pytest.mark.rule("24.10")
+def test_a_recorded_import_needs_no_mark(start, service):
+    op = start()
+    digest = hashlib.sha256(json.dumps(service.create("by an administrator")).encode()).hexdigest()[:16]
+    app = op.add("apps", "a", spec={}, status={"id": "r1"})
+    annotate(op, app, f"{app.uid} 2030-01-01T00:00:00Z 00000000 phase=imported object=default/a digest={digest}")
+    op.drain()
+    delete(op, app)
+    assert service.tokens == {}

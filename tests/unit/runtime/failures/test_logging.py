@@ -82,7 +82,7 @@ def test_retries_conditions_events_and_metrics_are_unchanged(caplog, capsys, pla
 @pytest.mark.full(keep=2)
 def test_a_random_scenario_is_unchanged(caplog, make_world, make_scenario, seed):
     def trace():
-        with contextlib.closing(make_world(seed, "0.4")) as world:
+        with contextlib.closing(make_world(seed)) as world:
             make_scenario(world).play()
             assert not world.oracle.violations
             return list(world.oracle.trace)

@@ -118,13 +118,12 @@ def test_api_errors_have_specific_classes(within, call, error):
     assert type(caught) is error and caught.status and caught.reason and caught.message
 
 
-@pytest.mark.old_defaults
-def test_list_covers_all_namespaces_unless_one_is_given(within):
+def test_list_takes_a_namespace_and_selectors(within):
 
     def act(cluster, body):
-        everywhere = yield cluster.list(("v1", "configmaps"))
+        everywhere = yield cluster.list(("v1", "configmaps"), all_namespaces=True)
         here = yield cluster.list(("v1", "configmaps"), namespace="default")
-        some = yield cluster.list(("v1", "configmaps"), label_selector="a=b")
+        some = yield cluster.list(("v1", "configmaps"), label_selector="a=b", all_namespaces=True)
         one = yield cluster.list(("v1", "configmaps"), field_selector="metadata.name=x")
         return [sorted(item.name for item in found) for found in (everywhere, here, some, one)]
 

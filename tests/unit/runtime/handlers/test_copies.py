@@ -61,9 +61,7 @@ def test_a_copy_of_a_typed_object_is_independent(event_injector, registry, role,
     def get(name, cluster):
         edit_copy(cluster.get(App, name))
 
-    if role == "when":
-        opkit.use_defaults("0.4", registry)  # otherwise a filter gets a dict
-    elif role == "finalizer":
+    if role == "finalizer":
         opkit.finalizer(App, name="example.com/copy", registry=registry)(edit_copy)
     elif role in ("validate", "mutate"):
         getattr(opkit, role)(App, registry=registry)(edit_copy)

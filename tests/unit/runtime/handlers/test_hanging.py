@@ -7,7 +7,6 @@ import kubernetes_asyncio
 import pytest
 
 import opkit
-from tests.support.defaults import old_defaults
 
 APPS = "apps.v1.example.com"
 
@@ -46,7 +45,6 @@ def long_runs(caplog):
 )
 @pytest.mark.full(keep=2)
 def test_a_handler_times_out_unless_the_program_says_otherwise(event_injector, registry, where, timeout, durations):
-    opkit.use_defaults("0.4", registry)
     opkit.reconcile(APPS, registry=registry, **({"timeout": timeout} if where == "decorator" else {}))(hang)
     settings = opkit.Settings()
     if where == "constructor":
@@ -65,7 +63,6 @@ def test_a_handler_times_out_unless_the_program_says_otherwise(event_injector, r
 @pytest.mark.rule("25.5", "25.7")
 @pytest.mark.parametrize("decorator", [opkit.finalizer, opkit.delete])
 def test_a_cleanup_is_reported_and_times_out(event_injector, registry, caplog, decorator):
-    opkit.use_defaults("0.4", registry)
     opkit.reconcile(APPS, registry=registry)(lambda: None)
     decorator(APPS, registry=registry)(hang)
     op = event_injector(registry)
@@ -76,17 +73,13 @@ def test_a_cleanup_is_reported_and_times_out(event_injector, registry, caplog, d
     assert [call.outcome for call in op.calls("hang")] == ["failure", None]
     (message,) = long_runs(caplog)
     assert "App default/stuck" in message
-    assert "use_defaults" not in message
     op.advance(1200)
     assert "took longer than 600.0 s; to allow more, set timeout=" in caplog.text
 
 
 @pytest.mark.rule("25.5")
-@pytest.mark.parametrize(("is_declared", "count"), [old_defaults(False, 1), (True, 2)])
-def test_a_poll_for_all_objects_times_out(event_injector, registry, caplog, is_declared, count):
+def test_a_poll_for_all_objects_times_out(event_injector, registry, caplog):
     polls = []
-    if is_declared:
-        opkit.use_defaults("0.4", registry)
     opkit.reconcile(APPS, registry=registry)(lambda: None)
 
     @opkit.poll(of=APPS, interval=10, registry=registry)
@@ -97,9 +90,9 @@ def test_a_poll_for_all_objects_times_out(event_injector, registry, caplog, is_d
     op = event_injector(registry)
     op.add("apps", "a")
     op.advance(700)
-    assert len(polls) == count
-    assert ("took longer than 600 s" in caplog.text) == is_declared
-    assert ["use_defaults" in message for message in long_runs(caplog)] == [not is_declared]
+    assert len(polls) == 2
+    assert "took longer than 600 s" in caplog.text
+    assert len(long_runs(caplog)) == 1
 
 
 def test_a_long_run_names_the_line_of_an_async_generator(event_injector, registry, caplog):
@@ -113,9 +106,8 @@ def test_a_long_run_names_the_line_of_an_async_generator(event_injector, registr
 
 @pytest.mark.rule("25.1", "25.7")
 @pytest.mark.parametrize(("handler", "line"), [(hang, "await asyncio.sleep(1e6)"), (hang_in_thread, "cluster.list(")])
-@pytest.mark.old_defaults
 def test_each_long_run_says_where_it_waits(event_injector, registry, caplog, handler, line):
-    opkit.reconcile(APPS, registry=registry)(handler)
+    opkit.reconcile(APPS, timeout=None, registry=registry)(handler)
     settings = opkit.Settings()
     settings.parallel.limit = 2
     op = event_injector(registry, settings=settings)
@@ -127,17 +119,15 @@ def test_each_long_run_says_where_it_waits(event_injector, registry, caplog, han
     op.add("apps", "stuck-2")
     op.advance(310)
     first, second = long_runs(caplog)
-    assert all(text in first for text in ("default/stuck-1", line, "1 of 2 workers", "use_defaults", "timeout="))
+    assert all(text in first for text in ("default/stuck-1", line, "1 of 2 workers"))
     assert all(text in second for text in ("default/stuck-2", line, "All workers of this kind are busy"))
     assert second.startswith(handler.__name__)
-    assert "use_defaults" not in second
     assert [call.outcome for call in op.calls()] == [None, None]
     op.advance(3600)
     assert len(long_runs(caplog)) == 2
 
 
 @pytest.mark.rule("25.7")
-@pytest.mark.old_defaults
 def test_a_run_is_timed_from_its_own_start(event_injector, registry, caplog):
     opkit.reconcile(APPS, timeout=None, registry=registry)(hang)
     op = event_injector(registry)
@@ -147,13 +137,11 @@ def test_a_run_is_timed_from_its_own_start(event_injector, registry, caplog):
     op.advance(299)
     assert not long_runs(caplog)
     op.advance(2)
-    (message,) = long_runs(caplog)
-    assert "use_defaults" not in message
+    assert len(long_runs(caplog)) == 1
 
 
 @pytest.mark.rule("25.5")
 def test_the_default_timeout_does_not_delay_the_warning_about_a_thread(event_injector, registry, caplog):
-    opkit.use_defaults("0.4", registry)
 
     @opkit.reconcile(APPS, registry=registry)
     async def reconcile(api: kubernetes.client.ApiClient):
@@ -177,17 +165,10 @@ async def list_secrets_async(spec, api: kubernetes_asyncio.client.ApiClient):
 @pytest.mark.rule("25.5")
 @pytest.mark.parametrize("handler", [list_secrets, list_secrets_async])
 @pytest.mark.parametrize(
-    ("is_declared", "options", "result"),
-    [
-        old_defaults(False, {}, ("success", 100)),
-        (True, {}, ("failure", 70)),
-        (True, {"_request_timeout": 200.0}, ("success", 100)),
-    ],
+    ("options", "result"), [({}, ("failure", 70)), ({"_request_timeout": 200.0}, ("success", 100))]
 )
 @pytest.mark.full(keep=2)
-def test_an_injected_clients_request_times_out(event_injector, registry, handler, is_declared, options, result):
-    if is_declared:
-        opkit.use_defaults("0.4", registry)
+def test_an_injected_clients_request_times_out(event_injector, registry, handler, options, result):
     opkit.reconcile(APPS, registry=registry)(handler)
     op = event_injector(registry)
     op.fail("list", "secrets").delay(100)
@@ -198,7 +179,6 @@ def test_an_injected_clients_request_times_out(event_injector, registry, handler
 
 @pytest.mark.rule("25.5")
 def test_an_injected_clients_watch_may_be_silent(event_injector, registry):
-    opkit.use_defaults("0.4", registry)
 
     @opkit.reconcile(APPS, registry=registry)
     def reconcile(api: kubernetes.client.ApiClient):

@@ -1,60 +1,10 @@
-"""Test which namespaces `cluster.list` covers, and its warning."""
+"""Test which namespaces `cluster.list` covers."""
 
 import pytest
 
 import opkit
 
 APPS = "apps.v1.example.com"
-FIX = "or all_namespaces=True"
-
-
-@pytest.mark.full(keep=2)
-@pytest.mark.parametrize(
-    ("primary", "listed", "options", "count", "warnings"),
-    [
-        (APPS, "secrets", {}, 2, 1),
-        (APPS, "secrets", {"all_namespaces": True}, 2, 0),
-        (APPS, "secrets", {"namespace": "staging"}, 1, 0),
-        (APPS, "secrets", {"all_namespaces": False}, 0, 0),
-        (APPS, "nodes", {}, 0, 0),
-        ("nodes", "secrets", {}, 2, 0),
-    ],
-)
-@pytest.mark.old_defaults
-def test_only_an_implied_list_of_all_namespaces_warns(
-    event_injector, registry, caplog, primary, listed, options, count, warnings
-):
-    counts = []
-
-    @opkit.reconcile(primary, registry=registry)
-    def reconcile(cluster):
-        counts.append(len(cluster.list(listed, **options)))
-
-    op = event_injector(registry)
-    for name in ("staging", "production"):
-        op.add("secrets", "password", name)
-        op.add(primary, name)
-    op.drain()
-    assert counts == [count, count]
-    assert caplog.text.count(FIX) == warnings
-
-
-@pytest.mark.parametrize("decorator", [opkit.finalizer, opkit.delete])
-@pytest.mark.old_defaults
-def test_a_cleanup_warns_too(event_injector, registry, caplog, decorator):
-    opkit.reconcile(APPS, registry=registry)(lambda: None)
-
-    @decorator(APPS, registry=registry)
-    async def clean_up(cluster):
-        await cluster.list("secrets")
-
-    op = event_injector(registry)
-    app = op.add("apps", "a")
-    op.drain()
-    op.delete(app)
-    op.drain()
-    assert caplog.text.count(FIX) == 1
-    assert "App default/a. To list only those, declare opkit.use_defaults" in caplog.text
 
 
 def test_a_namespace_contradicts_all_namespaces(event_injector, registry):
@@ -70,8 +20,7 @@ def test_a_namespace_contradicts_all_namespaces(event_injector, registry):
 
 @pytest.mark.rule("25.6")
 @pytest.mark.parametrize("role", ["reconcile", "validate", "poll"])
-def test_the_declared_default_is_the_objects_namespace(event_injector, registry, caplog, role):
-    opkit.use_defaults("0.4", registry)
+def test_the_default_is_the_objects_namespace(event_injector, registry, role):
     seen = []
 
     def look(cluster):
@@ -91,12 +40,10 @@ def test_the_declared_default_is_the_objects_namespace(event_injector, registry,
     op.add("apps", "a")
     op.advance(10)
     assert seen[:4] == [["default"], ["other"], ["default", "other"], ["worker"]]
-    assert FIX not in caplog.text
 
 
 @pytest.mark.rule("25.6")
-def test_a_cluster_scoped_objects_handler_still_lists_all_namespaces(event_injector, registry):
-    opkit.use_defaults("0.4", registry)
+def test_a_cluster_scoped_objects_handler_lists_all_namespaces(event_injector, registry):
 
     @opkit.reconcile("nodes", registry=registry)
     async def reconcile(cluster, patch):

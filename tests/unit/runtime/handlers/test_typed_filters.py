@@ -1,16 +1,11 @@
 """Test filters that are annotated with models, and parameters with a union of kinds."""
 
-import copy
-import dataclasses
-import json
 import typing
 
 import pydantic
 import pytest
-import yaml
 
 import opkit
-from tests.support.defaults import DEFAULTS
 
 pytestmark = pytest.mark.rule("2.20")
 
@@ -36,17 +31,6 @@ class Gadget(opkit.Object):
     spec: GadgetSpec
 
 
-@pytest.fixture
-def newest_defaults(registry):
-    opkit.use_defaults("0.4", registry=registry)
-
-
-@pytest.fixture(params=DEFAULTS)
-def either_defaults(request, registry):
-    if request.param:
-        opkit.use_defaults(request.param, registry=registry)
-
-
 async def nothing(): ...
 
 
@@ -54,7 +38,7 @@ def is_large(widget: Widget):
     return widget.spec.size > 1
 
 
-def test_combined_filters_get_what_each_annotates(registry, event_injector, either_defaults):
+def test_combined_filters_get_what_each_annotates(registry, event_injector):
     Local = Widget
 
     @opkit.filter.update
@@ -75,7 +59,7 @@ def test_combined_filters_get_what_each_annotates(registry, event_injector, eith
 
 
 @pytest.mark.parametrize("place", ["secondary", "references", "watch"])
-def test_filters_of_other_objects_get_their_model(registry, event_injector, either_defaults, place):
+def test_filters_of_other_objects_get_their_model(registry, event_injector, place):
     opkit.reconcile(Gadget, registry=registry)(nothing)
     if place == "watch":
         declare = opkit.references(opkit.watch(Widget, generic=is_large), of=Gadget, registry=registry)
@@ -93,7 +77,7 @@ def test_filters_of_other_objects_get_their_model(registry, event_injector, eith
     assert len(op.calls("nothing")) == 2
 
 
-def test_a_union_gets_the_matching_model(registry, event_injector, either_defaults):
+def test_a_union_gets_the_matching_model(registry, event_injector):
     seen = set()
 
     def note(role, thing):
@@ -127,7 +111,7 @@ def test_a_union_gets_the_matching_model(registry, event_injector, either_defaul
 
 
 @pytest.mark.parametrize("how", ["patch", "replace"])
-def test_edits_of_a_built_in_model_are_written(registry, event_injector, either_defaults, how):
+def test_edits_of_a_built_in_model_are_written(registry, event_injector, how):
     client = pytest.importorskip("kubernetes", minversion="37").client
 
     @opkit.reconcile("services", registry=registry)
@@ -147,73 +131,28 @@ def test_edits_of_a_built_in_model_are_written(registry, event_injector, either_
     assert (spec["ports"][0]["name"], "selector" in spec) == ("http", False)
 
 
-@pytest.mark.old_defaults
-def test_a_program_that_expects_dicts_keeps_working(registry, event_injector):
-    def when(body: Widget):
-        return body.spec.get("size") == body["spec"]["size"] == "invalid" and not body.labels and body.status == {}
-
-    @opkit.reconcile(WIDGETS, when=when, registry=registry)
-    async def reconcile(body: Widget | Gadget, spec, cluster):
-        assert isinstance(body, opkit.Body) and spec is body.spec and when(copy.deepcopy(body))
-        assert json.loads(json.dumps(body)) == body and yaml.safe_dump(spec) == "size: invalid\n"
-        await cluster.apply(
-            {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}, "data": spec}, owner=body
-        )
-        spec["size"] = 3
-        await cluster.replace(body)
-
-    op = event_injector(registry)
-    widget = op.add(WIDGETS, "a", spec={"size": "invalid"})
-    op.add(WIDGETS, "b", spec={"size": 1})
-    op.settle()
-    assert (op.get(widget).spec, len(op.calls())) == ({"size": 3}, 1)
-
-
-@pytest.mark.old_defaults
-def test_a_dict_can_be_rebuilt_from_its_type(registry, event_injector):
-    @dataclasses.dataclass
-    class Record:
-        body: dict
-
-    @opkit.reconcile(WIDGETS, registry=registry)
-    async def reconcile(body: Widget | Gadget, patch):
-        copied = dataclasses.asdict(Record(body))["body"]
-        assert json.dumps(copied) == json.dumps(body) and not isinstance(copied, Widget)
-        patch.status = copied.spec
-
-    op = event_injector(registry)
-    widget = op.add(WIDGETS, "a", spec={"size": 2})
-    op.settle()
-    assert op.get(widget).status == {"size": 2}
-
-
-@pytest.mark.old_defaults
-def test_a_filter_that_expects_a_spec_is_reported(registry, event_injector, caplog):
+def test_a_filter_that_expects_a_spec_is_reported(registry, event_injector):
     def when(spec: WidgetSpec): ...
 
     opkit.reconcile(Widget, when=when, registry=registry)(nothing)
-    event_injector(registry).drain()
-    assert "'spec' annotated with WidgetSpec, but it gets the whole object" in caplog.text
-    opkit.use_defaults("0.4", registry=registry)
-    with pytest.raises(opkit.RegistrationError, match="gets the whole object"):
+    with pytest.raises(opkit.RegistrationError, match="with WidgetSpec, but it gets the whole object"):
         event_injector(registry)
 
 
 @pytest.mark.parametrize("role", ["handler", "filter"])
-@pytest.mark.old_defaults
-def test_a_union_without_the_kind_is_reported(registry, event_injector, caplog, role):
+def test_a_union_without_the_kind_is_reported(registry, event_injector, role):
     def function(thing: Widget | Gadget): ...
 
     when = function if role == "filter" else None
     opkit.reconcile("pods", when=when, registry=registry)(nothing if when else function)
-    event_injector(registry).drain()
-    assert "'thing' annotated with Widget | Gadget, but that lacks the class of pods" in caplog.text
-    opkit.use_defaults("0.4", registry=registry)
-    with pytest.raises(opkit.RegistrationError, match="lacks the class of pods"):
+    with pytest.raises(
+        opkit.RegistrationError,
+        match=r"Widget \| Gadget, but that lacks the class of pods",
+    ):
         event_injector(registry)
 
 
-def test_an_invalid_object_is_not_selected_and_stays_deletable(registry, event_injector, newest_defaults, caplog):
+def test_an_invalid_object_is_not_selected_and_stays_deletable(registry, event_injector, caplog):
     seen = []
     opkit.reconcile(Widget, when=is_large, generic=is_large, registry=registry)(lambda: seen.append("reconcile"))
     opkit.finalizer(Widget, name="example.com/a", when=is_large, registry=registry)(lambda: seen.append("finalizer"))
@@ -232,7 +171,7 @@ def test_an_invalid_object_is_not_selected_and_stays_deletable(registry, event_i
     assert "spec.size" in caplog.text and "hunter2" not in caplog.text
 
 
-def test_an_optional_filter_gets_none_for_an_invalid_object(registry, event_injector, newest_defaults):
+def test_an_optional_filter_gets_none_for_an_invalid_object(registry, event_injector):
     def is_invalid(widget: Widget | None):
         return widget is None
 
@@ -244,7 +183,7 @@ def test_an_optional_filter_gets_none_for_an_invalid_object(registry, event_inje
     assert [call.name for call in op.calls()] == ["invalid"]
 
 
-def test_a_throttle_key_gets_its_model(registry, event_injector, either_defaults):
+def test_a_throttle_key_gets_its_model(registry, event_injector):
     sizes = []
 
     def key(widget: Widget):
@@ -258,3 +197,22 @@ def test_a_throttle_key_gets_its_model(registry, event_injector, either_defaults
     op.add(WIDGETS, "a", spec={})
     op.drain()
     assert set(sizes) == {1}
+
+
+def test_a_field_with_the_name_of_a_dict_method_is_the_field(registry, event_injector):
+    class Spec(pydantic.BaseModel):
+        items: list[str] = []
+
+    @opkit.resource("carts.v1.example.com", registry=registry)
+    class Cart(opkit.Object):
+        spec: Spec
+
+    def has_items(cart: Cart):
+        return bool(cart.spec.items)
+
+    opkit.reconcile(Cart, when=has_items, registry=registry)(nothing)
+    op = event_injector(registry)
+    op.add("carts", "empty", spec={"items": []})
+    op.add("carts", "full", spec={"items": ["book"]})
+    op.drain()
+    assert [call.name for call in op.calls()] == ["full"]

@@ -41,10 +41,10 @@ class FeatureWorld(World):
         {**World.roles, "gadgets": "gadget", "secrets": "secret", "controllerrevisions": "anchor"}
     )
 
-    def __init__(self, seed, defaults):
+    def __init__(self, seed):
         self.is_plain = seed % 3 == 0
         self.service = Service(self)
-        super().__init__(seed, defaults)
+        super().__init__(seed)
 
 
 class FeatureScenario(Scenario):
@@ -181,7 +181,7 @@ class FeatureScenario(Scenario):
             is_unresolved = external_record and not widget["spec"]["find"]
             if (is_restored or is_unresolved) and "id" not in widget.get("status", {}):
                 ids = self.world.service.ids_of(uid_of(widget))
-                if ids and self.world.defaults:
+                if ids:
                     self.patch({"metadata": {"annotations": {"opkit/owns-id": uid_of(widget)}}})
                 self.patch(
                     {"status": {"id": ids[0]}} if ids else {"metadata": {"annotations": {"opkit/external-id": None}}}

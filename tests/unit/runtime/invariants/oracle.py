@@ -152,7 +152,7 @@ class Oracle:
         try:
             yield run
             run.has_succeeded = True
-            if self.world.defaults and pod.is_alive:
+            if pod.is_alive:
                 used = sorted(foreign & self.foreign_names() & set(run.listed))
                 may_use = handler == "reconcile" and body["spec"].get("adopt")
                 self.check(may_use or not used, "2 (foreign)", f"{run.note} gets no error for the user's {used}")
@@ -309,9 +309,7 @@ class Oracle:
                 self._kept.pop(uid, None)  # a recreated owner has taken it over
             if uid in self._foreign:
                 adopt = run.body["spec"].get("adopt") if run.handler == "reconcile" else None
-                may_write = adopt or (adopt is None and plural != "secrets" and not self.world.defaults)
-                self.check(may_write, "2 (foreign)", f"{run.note} changes the user's {name}")
-                self.check(not added or adopt or plural not in PROTECTED, "2 (protected)", f"{run.note} adopts {name}")
+                self.check(adopt, "2 (foreign)", f"{run.note} changes the user's {name}")
                 if added:
                     self._foreign.remove(uid)
                     self._creators[uid] = pod.operator
@@ -355,8 +353,6 @@ class Oracle:
                 continue
             self.check(not is_going(widget), "progress", f"{name} is still being deleted")
             run = next(reversed(self._runs[pod, name]), None)
-            if run and widget["spec"].get("adopt") is False and not run.has_succeeded and not self.world.defaults:
-                continue
             is_done = run and run.has_succeeded and run.body["spec"] == widget["spec"]
             self.check(is_done, "progress", f"{pod.name} has not reconciled {name}")
             if is_done:

@@ -123,7 +123,7 @@ class BucketOracle(ClientOracle):
             self._on_edit(writer, widget, old, body)
         if widget.bucket and not record:
             widget.has_lost_record = True
-        if widget.bucket and (is_marked(body) or not (record or self.world.defaults)):
+        if widget.bucket and is_marked(body):
             widget.grant(widget.bucket)
         if writer == "operator" and record != annotations(old).get(RECORD):
             self._note_handled(widget, old)
@@ -180,8 +180,7 @@ class BucketOracle(ClientOracle):
         for uid, widget in self.histories.items():
             self.require(self.world.now - widget.last_handled > QUIET_SECONDS, "the operator keeps writing")
             if widget.needs_warning and not widget.may_lack_event:
-                text = f"{MARK}={uid}" if self.world.defaults else "will now delete"
-                is_warned = any(text in message for message in widget.warnings)
+                is_warned = any(f"{MARK}={uid}" in message for message in widget.warnings)
                 self.require(is_warned, f"{widget.key} gets no Warning about its missing record")
 
 

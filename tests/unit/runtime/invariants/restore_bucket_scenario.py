@@ -27,9 +27,9 @@ class BucketWorld(RestoreWorld):
     oracle_type = BucketOracle
     registry_of = staticmethod(registry_of)
 
-    def __init__(self, seed, defaults):
+    def __init__(self, seed):
         self.has_bystanders = seed % 3 == 1
-        super().__init__(seed, defaults)
+        super().__init__(seed)
 
 
 class BucketScenario(Clients):
@@ -69,7 +69,7 @@ class BucketScenario(Clients):
         return keys
 
     def copy_from_other_cluster(self):
-        with contextlib.closing(BucketWorld(self.random.getrandbits(32), self.world.defaults)) as other_world:
+        with contextlib.closing(BucketWorld(self.random.getrandbits(32))) as other_world:
             other_cluster = BucketScenario(other_world)
             other_cluster.numbers = self.numbers
             original = other_cluster.create_original()

@@ -24,9 +24,8 @@ class Child:
     is_retained: bool = False
     finalizer: Literal["copied", "spelled out"] | None = None
 
-    def is_released_without_reference(self, defaults):
-        needs_marks_to_adopt = bool(defaults) or self.is_create_only or self.kind == "PersistentVolumeClaim"
-        return needs_marks_to_adopt and self.namespace == "home" and not self.is_retained
+    def is_released_without_reference(self):
+        return self.namespace == "home" and not self.is_retained
 
 
 CHILDREN = {

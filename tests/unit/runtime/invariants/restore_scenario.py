@@ -45,8 +45,7 @@ class RestoreScenario(Clients):
         ]
         episodes = [self.restore, self.restore, self.reinstall, self.drop_field, self.try_backup]
         episodes += self.random.sample(others, 3)
-        if self.world.defaults:
-            episodes.append(self.clone)
+        episodes.append(self.clone)
         self.random.shuffle(episodes)
         last = self.random.sample([self.drop_field, self.edit_children], self.random.randint(0, 2))
         for episode in [self.create_owner, self.add_foreign_fields, *episodes, *last, self.delete_owner]:
@@ -88,7 +87,7 @@ class RestoreScenario(Clients):
     def release(self):
         self.maybe(self.world.stop_operator)
         for name in self.some(self.listed()):
-            if CHILDREN[name].is_released_without_reference(self.world.defaults):
+            if CHILDREN[name].is_released_without_reference():
                 self.patch(name, {"metadata": {"ownerReferences": None, "annotations": {RELEASED: "true"}}})
             elif not is_kept(self.objects[name]):
                 self.patch(name, {"metadata": {"annotations": {"opkit/keep": "true", RELEASED: "true"}}})

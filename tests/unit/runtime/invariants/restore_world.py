@@ -19,12 +19,11 @@ class RestoreWorld(World):
     second_operators = (None,)
     roles = types.MappingProxyType({**World.roles, "controllerrevisions": "anchor"})
 
-    def __init__(self, seed, defaults):
+    def __init__(self, seed):
         self.identity = ("installed", "named", "installed", "anonymous")[seed % 4]
-        if defaults:
-            self.manifests += tuple(manifest("Namespace", None, name) for name in CLONE_NAMESPACES.values())
+        self.manifests += tuple(manifest("Namespace", None, name) for name in CLONE_NAMESPACES.values())
         self.installation = None if self.identity == "anonymous" else "release0"
-        super().__init__(seed, defaults)
+        super().__init__(seed)
 
     def name_of(self, operator):
         return operator if self.identity == "named" else None

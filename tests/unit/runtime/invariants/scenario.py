@@ -39,8 +39,7 @@ class Scenario:
         self.oracle.log("--- no more faults")
         self.world.work.clear()
         self.world.advance(70)
-        if self.world.defaults:
-            self.free_names()
+        self.free_names()
         if not self.oracle.violations:
             self.oracle.check_settled()
 

@@ -29,13 +29,13 @@ class SecondClientWorld(World):
     election_probability = 0
     second_operators = (None,)
 
-    def __init__(self, seed, defaults):
+    def __init__(self, seed):
         self.style = ("dict", "model", "edit_status")[seed % 3]
         self.has_subresource = seed % 2 == 0
         self.error_condition = "Ready" if seed // 2 % 2 else None
         self.sets_conditions = seed // 4 % 2 == 0
         self.manifests = (crd(self.has_subresource),)
-        super().__init__(seed, defaults)
+        super().__init__(seed)
         self.oracle.log(f"{self.style=}, {self.has_subresource=}, {self.error_condition=}, {self.sets_conditions=}")
         self.pause_collector(True)  # the owner references name no real objects
 

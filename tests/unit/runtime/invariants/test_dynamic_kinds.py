@@ -5,7 +5,6 @@ import logging
 
 import pytest
 
-from tests.support.defaults import DEFAULTS
 from tests.support.sizes import seeds
 from tests.unit.runtime.invariants.feature_scenario import FeatureScenario, FeatureWorld
 from tests.unit.runtime.invariants.restore_scenario import RestoreScenario
@@ -37,13 +36,12 @@ SCENARIOS = {
 
 @pytest.mark.rule("13.36", "13.38")
 @pytest.mark.parametrize("seed", SEEDS)
-@pytest.mark.parametrize("defaults", DEFAULTS)
 @pytest.mark.parametrize("scenario", SCENARIOS)
 @pytest.mark.full(keep=6)
-def test_dynamic_kinds_keep_the_guarantees_of_named_ones(scenario, seed, defaults, caplog):
+def test_dynamic_kinds_keep_the_guarantees_of_named_ones(scenario, seed, caplog):
     caplog.set_level(logging.CRITICAL, "opkit")  # the trace says more, and failed runs are expected
     make_world, make_scenario = SCENARIOS[scenario]
-    with contextlib.closing(make_world(seed, defaults)) as world:
+    with contextlib.closing(make_world(seed)) as world:
         make_scenario(world).play()
         if violations := world.oracle.violations:
             pytest.fail("\n".join([f"seed {seed} violates {violations[0]}", *world.oracle.trace]), pytrace=False)

@@ -5,7 +5,6 @@ import logging
 
 import pytest
 
-from tests.support.defaults import DEFAULTS
 from tests.support.sizes import seeds
 from tests.unit.runtime.invariants.feature_scenario import FeatureScenario, FeatureWorld
 
@@ -15,11 +14,10 @@ SEEDS = seeds(60)
 @pytest.mark.rule("6.14", "6.16", "7.30", "13.23", "13.24", "13.25", "13.27", "13.29", "13.30")
 @pytest.mark.rule("24.2", "24.3", "24.4", "24.5", "24.6", "24.8")
 @pytest.mark.parametrize("seed", SEEDS)
-@pytest.mark.parametrize("defaults", DEFAULTS)
 @pytest.mark.full(keep=2)
-def test_no_scenario_loses_or_leaks_a_resource(seed, defaults, caplog):
+def test_no_scenario_loses_or_leaks_a_resource(seed, caplog):
     caplog.set_level(logging.CRITICAL, "opkit")  # the trace says more, and failed runs are expected
-    with contextlib.closing(FeatureWorld(seed, defaults)) as world:
+    with contextlib.closing(FeatureWorld(seed)) as world:
         FeatureScenario(world).play()
         if violations := world.oracle.violations:
             pytest.fail("\n".join([f"seed {seed} violates {violations[0]}", *world.oracle.trace]), pytrace=False)

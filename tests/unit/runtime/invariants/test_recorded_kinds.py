@@ -10,7 +10,6 @@ import pytest
 
 import opkit
 from opkit.testing import ReplicaGroup
-from tests.support.defaults import DEFAULTS
 from tests.support.sizes import seeds
 from tests.unit.runtime.invariants.feature_handlers import namespaced_crd
 from tests.unit.runtime.invariants.feature_oracle import name_of
@@ -48,10 +47,8 @@ def record_of(widget):
     return set(widget["metadata"].get("annotations", {}).get(KEY, "").split())
 
 
-def operator(defaults, cross_namespace):
+def operator(cross_namespace):
     registry = opkit.Registry()
-    if defaults:
-        opkit.use_defaults(defaults, registry=registry)
 
     @opkit.references("*", of=WIDGETS, registry=registry)
     def target(spec):
@@ -278,13 +275,12 @@ class History:
 
 @pytest.mark.rule("13.36", "13.37", "13.38", "13.39")
 @pytest.mark.parametrize("seed", SEEDS)
-@pytest.mark.parametrize("defaults", DEFAULTS)
 @pytest.mark.parametrize("mode", ["alone", "leader", "shards", "shared queue", "workers"])
 @pytest.mark.full(keep=5)
-def test_children_follow_changing_kinds_whatever_the_record_says(mode, seed, defaults, caplog):
+def test_children_follow_changing_kinds_whatever_the_record_says(mode, seed, caplog):
     caplog.set_level(logging.CRITICAL, "opkit")  # the trace says more, and failed runs are expected
     cross_namespace = seed % 2 == 0
-    with start(mode, operator(defaults, cross_namespace), seed) as group:
+    with start(mode, operator(cross_namespace), seed) as group:
         history = History(group, seed, cross_namespace)
         history.play()
         if violations := history.violations:

@@ -10,7 +10,6 @@ import pydantic
 import pytest
 
 import opkit
-from tests.support.defaults import DEFAULTS
 from tests.support.sizes import seeds
 
 SEEDS = seeds(16)
@@ -38,12 +37,10 @@ class Spec(pydantic.BaseModel):
     fault: str = ""
 
 
-def operator(resources, defaults):
+def operator(resources):
     """Return handlers with references, a chain, a selector, children, and an external resource in `resources`."""
     registry = opkit.Registry()
     numbers = itertools.count()
-    if defaults:
-        opkit.use_defaults(defaults, registry=registry)
 
     @opkit.references("secrets", of=BUCKETS, protect=True, registry=registry)
     def login(spec: Spec):
@@ -125,12 +122,12 @@ def state_of_the_team(op, resources):
     return state
 
 
-def play(event_injector, seed, defaults, *, has_neighbor):
+def play(event_injector, seed, *, has_neighbor):
     """Return the team's state after each round, and after the deletion of its namespace."""
     resources = {}
     team = random.Random(seed)
     neighbor = random.Random(f"neighbor {seed}")
-    op = event_injector(operator(resources, defaults))
+    op = event_injector(operator(resources))
     op.add("secrets", "red", PLATFORM)
     op.add("configs", "red", PLATFORM, spec={"secret": "red"})
     for _ in range(6):
@@ -158,9 +155,8 @@ def play(event_injector, seed, defaults, *, has_neighbor):
 
 @pytest.mark.rule("13.5", "13.33")
 @pytest.mark.parametrize("seed", SEEDS)
-@pytest.mark.parametrize("defaults", DEFAULTS)
 @pytest.mark.full(keep=2)
-def test_a_neighbor_changes_nothing_for_a_team(event_injector, seed, defaults, caplog):
+def test_a_neighbor_changes_nothing_for_a_team(event_injector, seed, caplog):
     caplog.set_level(logging.CRITICAL, "opkit")  # failed runs are expected
-    alone = play(event_injector, seed, defaults, has_neighbor=False)
-    assert play(event_injector, seed, defaults, has_neighbor=True) == alone
+    alone = play(event_injector, seed, has_neighbor=False)
+    assert play(event_injector, seed, has_neighbor=True) == alone

@@ -103,8 +103,6 @@ class Pod(Observer):
             settings.leader_election.mode = "single"
             settings.leader_election.lease_name = operator
         registry = world.registry_of(self)
-        if world.defaults:
-            opkit.use_defaults(world.defaults, registry)
         self.process = Process(
             loop=self.loop,
             cluster=Connection(self),
@@ -152,8 +150,7 @@ class World:
     roles = types.MappingProxyType({"widgets": "owner", "leases": "lease", "events": "event"})
     """The word for each resource in the names of faults and points. Any other is a child."""
 
-    def __init__(self, seed, defaults):
-        self.defaults = defaults
+    def __init__(self, seed):
         self.random = random.Random(seed)
         self.now = 0.0
         self.second_operator = self.second_operators[seed % len(self.second_operators)]

@@ -19,7 +19,6 @@ POD = {"containers": [{"name": "main", "image": "work:1"}]}
 @pytest.fixture
 def registry():
     registry = opkit.Registry()
-    opkit.use_defaults("0.4", registry)
     return registry
 
 

@@ -62,7 +62,6 @@ def test_a_finalizer_of_an_object_that_stays_waits_for_another_client(leave, has
 @pytest.fixture
 def archive(monkeypatch, tmp_path, registry):
     """Return a finalizer that conflicts with its own client in every call."""
-    opkit.use_defaults("0.4", registry)  # the old defaults would overwrite that client's write
     monkeypatch.setenv("KUBECONFIG", str(tmp_path / "no-kubeconfig"))
     numbers = itertools.count()
 

@@ -7,7 +7,6 @@ import random
 import pytest
 
 import opkit
-from tests.support.defaults import DEFAULTS
 from tests.support.list_races import SHAPES, Race, applied
 from tests.support.sizes import seeds
 
@@ -19,11 +18,9 @@ CALL = 2.0
 BEAT = 0.7
 
 
-def start(event_injector, defaults, races, shape, source):
+def start(event_injector, races, shape, source):
     """Start an operator whose handler makes our edit of each race, in an object that is named by its index."""
     registry = opkit.Registry()
-    if defaults:
-        opkit.use_defaults(defaults, registry)
 
     def edit(name, status, patch):
         patch.status["items"] = shape.dump(applied(races[int(name)].ours, shape.load(status["items"])))
@@ -85,14 +82,13 @@ def play(op, name, race, shape, rng, *, has_heartbeat):
 @pytest.mark.parametrize("seed", seeds(len(SHAPES)))
 @pytest.mark.parametrize("source", ["argument", "read", "read_despite_argument"])
 @pytest.mark.parametrize("has_heartbeat", [False, True])
-@pytest.mark.parametrize("defaults", DEFAULTS)
 @pytest.mark.full(keep=6)
-def test_both_edits_are_stored(event_injector, caplog, defaults, seed, source, has_heartbeat):
+def test_both_edits_are_stored(event_injector, caplog, seed, source, has_heartbeat):
     caplog.set_level(logging.ERROR, "opkit")
-    rng = random.Random(f"{seed} {defaults} {source} {has_heartbeat}")
+    rng = random.Random(f"{seed} {source} {has_heartbeat}")
     shape = list(SHAPES.values())[seed % len(SHAPES)]
     races = [Race.of(rng) for _ in range(RACES)]
-    op = start(event_injector, defaults, races, shape, source)
+    op = start(event_injector, races, shape, source)
     for index, race in enumerate(races):
         entries = play(op, str(index), race, shape, rng, has_heartbeat=has_heartbeat)
         assert race.allows(entries), f"{race} has stored {entries}"

@@ -8,7 +8,6 @@ import kubernetes
 import pytest
 
 import opkit
-from tests.support.defaults import DEFAULTS
 from tests.unit.runtime.patching.test_stale_patches import Status
 
 pytestmark = pytest.mark.rule("7.34", "7.40")
@@ -45,12 +44,6 @@ def beat_for(op, app, beats, every=10.01):
         op.modify_status(app, {"conditions": [*others(op.get(app).status, "Agent"), agent(beat)]})
         op.advance(every)
         assert not op.exists(app) or agent(beat) in op.get(app).status["conditions"]
-
-
-@pytest.fixture(params=DEFAULTS)
-def any_defaults(request, registry):
-    if request.param:
-        opkit.use_defaults(request.param, registry)
 
 
 def named(name, **fields):
@@ -132,7 +125,7 @@ def test_a_list_is_stored_only_if_it_undoes_nothing(webapps, case, is_kept):
 
 @pytest.mark.parametrize("error_condition", [None, "Synced"])
 @pytest.mark.parametrize("read", ["get", "list"])
-def test_a_list_from_a_fresh_read_is_stored_at_once(event_injector, registry, any_defaults, error_condition, read):
+def test_a_list_from_a_fresh_read_is_stored_at_once(event_injector, registry, error_condition, read):
     @opkit.reconcile(APPS, registry=registry, error_condition=error_condition)
     async def reconcile(body, cluster, patch):
         await asyncio.sleep(15)
@@ -267,7 +260,7 @@ def test_an_edit_of_an_item_joins_a_list_that_others_extend(webapps):
 
 @pytest.mark.parametrize("error_condition", [None, "Synced"])
 @pytest.mark.parametrize("lags", [False, True])
-def test_an_edit_joins_a_list_with_a_heartbeat(event_injector, registry, any_defaults, caplog, error_condition, lags):
+def test_an_edit_joins_a_list_with_a_heartbeat(event_injector, registry, caplog, error_condition, lags):
     @opkit.reconcile(APPS, registry=registry, error_condition=error_condition)
     async def reconcile(status, patch):
         await asyncio.sleep(15)
@@ -450,7 +443,7 @@ def test_a_rejected_field_does_not_bring_back_the_handlers_own_list(webapps):
     assert op.get(shop).status["parents"] == ["ours", "theirs-29"]
 
 
-def test_a_new_item_never_joins_a_list_that_others_extend(webapps, any_defaults):
+def test_a_new_item_never_joins_a_list_that_others_extend(webapps):
     async def reconcile(status, patch):
         await asyncio.sleep(15)
         patch.status["ports"] = [*status["ports"], {"port": len(status["ports"]), "owner": "us"}]
@@ -467,7 +460,7 @@ def test_a_new_item_never_joins_a_list_that_others_extend(webapps, any_defaults)
     assert [item["port"] for item in op.get(shop).status["ports"]] == list(range(61))
 
 
-def test_a_handler_that_sets_the_whole_list_never_overwrites_a_heartbeat(event_injector, registry, any_defaults):
+def test_a_handler_that_sets_the_whole_list_never_overwrites_a_heartbeat(event_injector, registry):
     @opkit.reconcile(APPS, registry=registry)
     async def reconcile(patch):
         await asyncio.sleep(15)
@@ -481,7 +474,7 @@ def test_a_handler_that_sets_the_whole_list_never_overwrites_a_heartbeat(event_i
 
 @pytest.mark.rule("8.9")
 @pytest.mark.parametrize("replaces_list", [False, True])
-def test_a_heartbeat_does_not_block_a_deletion(event_injector, registry, any_defaults, replaces_list):
+def test_a_heartbeat_does_not_block_a_deletion(event_injector, registry, replaces_list):
     @opkit.finalizer(APPS, name="example.com/cleanup", registry=registry)
     async def cleanup(status, patch):
         await asyncio.sleep(15)
@@ -538,44 +531,6 @@ def install(write_status):
     return install
 
 
-@pytest.mark.parametrize("error_condition", [None, "Synced", "Ready"])
-@pytest.mark.old_defaults
-def test_a_handler_overwrites_what_its_own_client_has_written(
-    event_injector, registry, install, caplog, error_condition
-):
-    opkit.reconcile(APPS, registry=registry, error_condition=error_condition)(install)
-    op = event_injector(registry)
-    shop = op.add(APPS, "shop")
-    op.advance(600)
-    assert op.get(shop).status["conditions"][0]["reason"] == "Installed"
-    calls = len(op.calls())
-    assert calls <= 7
-
-    op.modify(shop, {"spec": {"size": 2}})
-    blog = op.add(APPS, "blog")
-    op.advance(600)
-    assert [op.get(app).status["conditions"][0]["reason"] for app in (shop, blog)] == ["Installed"] * 2
-    assert len(op.calls()) == calls + 2
-    (warning,) = warnings(caplog)
-    assert "status.conditions" in warning and "injected client" in warning
-
-
-@pytest.mark.parametrize("seconds", [1, 20, 300])
-@pytest.mark.old_defaults
-def test_a_slow_handler_with_its_own_client_needs_few_calls(event_injector, registry, install, seconds):
-    @opkit.reconcile(APPS, registry=registry)
-    async def reconcile(name, now, patch):
-        await asyncio.to_thread(install, name, now, patch)
-        await asyncio.sleep(seconds)
-
-    op = event_injector(registry)
-    shop = op.add(APPS, "shop")
-    op.advance(25 * seconds)
-    assert op.get(shop).status["conditions"][0]["reason"] == "Installed"
-    assert len(op.calls()) <= 6
-
-
-@pytest.mark.old_defaults
 def test_an_edit_of_the_same_item_during_each_call_is_not_overwritten(event_injector, registry, write_status):
     images = iter(range(1, 20))
 
@@ -592,30 +547,7 @@ def test_an_edit_of_the_same_item_during_each_call_is_not_overwritten(event_inje
     assert op.get(shop).status["containers"] == [named("a", image=19, env="new")]
 
 
-@pytest.mark.old_defaults
-def test_a_known_own_client_does_not_excuse_another_clients_change(event_injector, registry, write_status):
-    approvals = []
-
-    @opkit.reconcile(APPS, registry=registry)
-    def install(name, status, now, patch):
-        started = {"type": "Ready", "status": "False", "reason": "Installing", "message": str(now.timestamp())}
-        write_status(name, {"conditions": [*others(status, "Ready"), started]})
-        if approvals:
-            write_status(name, {"conditions": [started, approvals.pop()]}, manager="approver")
-        patch.status["conditions"] = [*others(status, "Ready"), {**started, **READY}]
-
-    op = event_injector(registry)
-    shop = op.add(APPS, "shop")
-    op.advance(600)
-    approvals.append({"type": "Approved", "status": "True"})
-    op.modify(shop, {"spec": {"size": 2}})
-    op.advance(600)
-    assert types(op, shop) == ["Approved", "Ready"]
-    assert op.get(shop).status["conditions"][1]["status"] == "True"
-
-
-def test_the_newer_defaults_name_the_own_client_and_the_remedy(event_injector, registry, install):
-    opkit.use_defaults("0.4", registry)
+def test_the_error_names_the_own_client_and_the_remedy(event_injector, registry, install):
     opkit.reconcile(APPS, registry=registry)(install)
     op = event_injector(registry)
     shop = op.add(APPS, "shop")
@@ -625,7 +557,7 @@ def test_the_newer_defaults_name_the_own_client_and_the_remedy(event_injector, r
 
 
 @pytest.mark.rule("8.9")
-def test_a_finalizers_own_client_does_not_block_a_deletion(event_injector, registry, any_defaults, install):
+def test_a_finalizers_own_client_does_not_block_a_deletion(event_injector, registry, install):
     opkit.reconcile(APPS, registry=registry)(nothing)
     opkit.finalizer(APPS, registry=registry)(install)
     op = event_injector(registry)
@@ -637,9 +569,7 @@ def test_a_finalizers_own_client_does_not_block_a_deletion(event_injector, regis
 
 
 @pytest.mark.parametrize("kind", ["adds", "replaces"])
-def test_a_client_that_writes_only_during_calls_loses_nothing(
-    event_injector, registry, any_defaults, write_status, kind
-):
+def test_a_client_that_writes_only_during_calls_loses_nothing(event_injector, registry, write_status, kind):
     numbers = itertools.count()
     theirs = []
 
@@ -655,7 +585,7 @@ def test_a_client_that_writes_only_during_calls_loses_nothing(
     assert sorted(op.get(shop).status["parents"]) == ["ours", *theirs]
 
 
-def test_a_combined_list_is_not_sent_again_with_the_rest_of_its_patch(event_injector, registry, any_defaults):
+def test_a_combined_list_is_not_sent_again_with_the_rest_of_its_patch(event_injector, registry):
     @opkit.reconcile(APPS, registry=registry)
     async def reconcile(spec, patch):
         await asyncio.sleep(2)

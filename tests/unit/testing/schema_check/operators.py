@@ -48,14 +48,10 @@ def shop(**spec):
     return {"apiVersion": "example.com/v1", "kind": "Shop", "metadata": {"name": "first"}, "spec": spec}
 
 
-def start(
-    event_injector, spec, reconcile, *, finalizer=None, validate=None, options=None, defaults=None, **crd_options
-):
+def start(event_injector, spec, reconcile, *, finalizer=None, validate=None, options=None, **crd_options):
     """Return an injector for these handlers, with a CRD that has this schema for its spec."""
     registry = opkit.Registry()
     opkit.reconcile(SHOPS, owns=OWNS, registry=registry, **options or {})(reconcile)
-    if defaults:
-        opkit.use_defaults(defaults, registry)
     if finalizer:
         opkit.finalizer(SHOPS, registry=registry)(finalizer)
     if validate:

@@ -7,7 +7,6 @@ from unittest.mock import Mock
 import pytest
 
 import opkit
-from tests.support.defaults import DEFAULTS
 
 from .operators import SHOPS, config_map, deployment, failed_checks, fields, number, shop, start
 
@@ -24,9 +23,7 @@ def age_of(meta, now):
     return (now - datetime.fromisoformat(meta["creationTimestamp"])).total_seconds()
 
 
-@pytest.mark.parametrize("defaults", DEFAULTS)
-@pytest.mark.full(keep=1)
-def test_a_passing_check_reaches_daily_work_only_with_the_defaults(make, defaults):
+def test_a_passing_check_reaches_daily_work(make):
     back_up = Mock()
 
     async def reconcile(name, meta, spec, cluster, now):
@@ -35,15 +32,13 @@ def test_a_passing_check_reaches_daily_work_only_with_the_defaults(make, default
             back_up()
         return opkit.success(requeue_after=DAY)
 
-    report = make(reconcile, defaults=defaults).check_schema(shop(version=1))
-    assert back_up.called == bool(defaults)
-    assert ("use_defaults" in report) == (not defaults)
+    make(reconcile).check_schema(shop(version=1))
+    assert back_up.called
 
 
-@pytest.mark.parametrize("defaults", DEFAULTS)
 @pytest.mark.parametrize(("ttl", "has_countdown"), [(DAY, False), (8 * HOUR, True), (16 * HOUR, True), (DAY, True)])
 @pytest.mark.full
-def test_an_object_may_expire(make, defaults, ttl, has_countdown):
+def test_an_object_may_expire(make, ttl, has_countdown):
     async def reconcile(name, meta, spec, cluster, now):
         remaining = ttl - age_of(meta, now)
         if remaining <= 0:
@@ -52,13 +47,12 @@ def test_an_object_may_expire(make, defaults, ttl, has_countdown):
         await cluster.sync([config_map(name, **spec, hours=has_countdown and -remaining // HOUR)])
         return opkit.success(requeue_after=remaining % HOUR or HOUR)
 
-    assert not failed_checks(make(reconcile, defaults=defaults), shop(version=1))
+    assert not failed_checks(make(reconcile), shop(version=1))
 
 
-@pytest.mark.parametrize("defaults", DEFAULTS)
 @pytest.mark.parametrize(("steps", "interval"), [(1, 30), (10, 45), (20, 20), (20, HOUR)])
 @pytest.mark.full
-def test_a_poller_may_roll_out_in_steps(make, defaults, steps, interval):
+def test_a_poller_may_roll_out_in_steps(make, steps, interval):
     async def reconcile(name, meta, spec, status, cluster, patch, now):
         started = status["started"] if status.get("generation") == meta["generation"] else now.timestamp()
         patch.status.update(started=started, generation=meta["generation"])
@@ -66,4 +60,4 @@ def test_a_poller_may_roll_out_in_steps(make, defaults, steps, interval):
         await cluster.sync([deployment(name, f"app:{spec['version']}"), config_map(name, weight=weight)])
         return opkit.success(requeue_after=interval)
 
-    assert not failed_checks(make(reconcile, defaults=defaults), shop(version=1))
+    assert not failed_checks(make(reconcile), shop(version=1))

@@ -7,7 +7,6 @@ from datetime import datetime
 import pytest
 
 import opkit
-from tests.support.defaults import DEFAULTS
 
 from .operators import (
     FLAG,
@@ -72,15 +71,14 @@ def scheduler(period, kind="jobs", origin="epoch", poll=None, bug=None):
 
 
 @pytest.mark.parametrize("period", [5 * MINUTE, MINUTE, HOUR, DAY, 90 * DAY])
-@pytest.mark.parametrize("defaults", DEFAULTS)
 @pytest.mark.full(keep=1)
-def test_a_job_for_each_slot_passes(event_injector, period, defaults):
+def test_a_job_for_each_slot_passes(event_injector, period):
     async def reconcile(name, spec, cluster, now):
         slot, elapsed = divmod(now.timestamp(), period)
         await cluster.sync([opkit.create_only(job(f"{name}-{int(slot)}", f"app:{spec['version']}"))])
         return opkit.success(requeue_after=period - elapsed)
 
-    assert not failed_checks(start(event_injector, VERSION, reconcile, defaults=defaults), shop(version=1))
+    assert not failed_checks(start(event_injector, VERSION, reconcile), shop(version=1))
 
 
 @pytest.mark.parametrize(
@@ -135,7 +133,7 @@ def test_the_runs_of_the_tests_own_objects_are_not_findings(event_injector):
 @pytest.mark.full
 def test_a_schedulers_bug_is_found(event_injector, period, origin, bug, kind, extra_fields, check):
     schema = fields("version", version=number(1, 2), **extra_fields)
-    op = start(event_injector, schema, scheduler(period, kind, origin, bug=bug), defaults="0.4")
+    op = start(event_injector, schema, scheduler(period, kind, origin, bug=bug))
     assert failed_checks(op, shop(version=1)) == [check]
 
 

@@ -1,4 +1,4 @@
-"""Check that the verdicts of `check_schema` depend neither on the defaults nor on the words in an operator's data."""
+"""Check that the verdicts of `check_schema` don't depend on the words in an operator's data."""
 
 import functools
 import inspect
@@ -14,7 +14,6 @@ _FREE_WORDS = re.compile(
     r"\b(title|shards|period|hosts|spare|exposed|users|version|mode|persistent|scaled|auth|paused"
     r"|Hello|daily|app(?=:)|web|login|license|settings|TooLarge)\b"
 )
-UNCHANGED = r"\1"
 
 CASES = [
     *((case, (), []) for case in test_correct_operators.CASES),
@@ -33,18 +32,15 @@ def renamed(case, replacement):
 
 
 def variants():
-    """Yield each case unchanged, and with other words if it has free ones."""
+    """Yield each case that has free words with other ones."""
     for case, *rest in CASES:
-        yield case, *rest, UNCHANGED
         if _FREE_WORDS.search(inspect.getsource(case)):
             yield from ((case, *rest, words) for words in ("pause", "fail", "invalid", r"\1pausefailinvalid"))
 
 
 def marked(number, variant):
-    """Return a variant with its marks. The cases' own tests run them unchanged with the newest defaults."""
-    marks = [pytest.mark.old_defaults] if variant[-1] == UNCHANGED else []
-    if number % 13:  # a prime, so that `.ci/run full` has each replacement
-        marks.append(pytest.mark.exhaustive)
+    """Return a variant with its marks."""
+    marks = [pytest.mark.exhaustive] if number % 13 else []  # a prime, so that `.ci/run full` has each replacement
     return pytest.param(*variant, marks=marks)
 
 
@@ -53,6 +49,6 @@ def marked(number, variant):
 )
 @pytest.mark.full(keep=2)
 def test_the_verdict_stays(event_injector, case, arguments, checks, replacement):
-    make = functools.partial(start, event_injector, defaults=None if replacement == UNCHANGED else "0.4")
+    make = functools.partial(start, event_injector)
     op, example = renamed(case, replacement)(make, *arguments)
     assert failed_checks(op, example) == checks

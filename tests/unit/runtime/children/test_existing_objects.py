@@ -1,11 +1,10 @@
-"""Test who owns an existing object with the "0.4" defaults, and the warnings without them."""
+"""Test who owns an object that exists before its owner writes it."""
 
 import copy
 
 import pytest
 
 import opkit
-from tests.support.defaults import old_defaults
 
 pytestmark = pytest.mark.rule("25.3")
 
@@ -21,9 +20,7 @@ each_owning_method = pytest.mark.parametrize("method", OWNING)
 def start(event_injector, registry):
     """Return a function that starts an operator, which writes one ConfigMap for each App, also in its finalizer."""
 
-    def start(method, *, adopt=None, is_declared=True):
-        if is_declared:
-            opkit.use_defaults("0.4", registry)
+    def start(method, *, adopt=None):
 
         async def reconcile(body, spec, cluster):
             meta = {"name": "web", "namespace": spec.get("target", body.namespace)}
@@ -67,10 +64,6 @@ def restore(op, saved, *, has_managers=False, **changes):
     return restored
 
 
-def advice_in(caplog):
-    return [message for message in caplog.messages if "use_defaults" in message]
-
-
 @each_method
 def test_someone_elses_object_is_left_alone(start, method):
     op = start(method)
@@ -84,15 +77,13 @@ def test_someone_elses_object_is_left_alone(start, method):
 
 
 @each_method
-@pytest.mark.parametrize("is_declared", [old_defaults(False), True])
 @pytest.mark.parametrize("adopt", [False, True])
 @pytest.mark.full(keep=6)
-def test_an_explicit_argument_wins_without_a_warning(start, method, is_declared, adopt, caplog):
-    op = start(method, adopt=adopt, is_declared=is_declared)
+def test_an_explicit_argument_decides(start, method, adopt):
+    op = start(method, adopt=adopt)
     op.add(*CHILD)
     app = add_app(op)
     assert owner_of(op.get(CHILD)) == (app.uid if adopt else None)
-    assert not advice_in(caplog)
 
 
 @each_owning_method
@@ -124,32 +115,6 @@ def test_an_apply_keeps_the_origin_of_a_synced_child(start, registry, manager):
     assert owner_of(op.get(CHILD)) == app.uid
 
 
-@each_method
-@pytest.mark.parametrize("state", ["created", "adopted", "released"])
-@pytest.mark.full(keep=4)
-@pytest.mark.old_defaults
-def test_adding_the_declaration_rewrites_no_child(start, registry, method, state):
-    op = start(method, is_declared=False)
-    if state == "adopted" and method != "create_only":
-        op.add(*CHILD)
-    app = add_app(op)
-    if state == "released":
-        op.modify(CHILD, {"metadata": {"annotations": {"opkit/keep": "true"}}})
-    rerun(op, app)
-    before = op.get(CHILD)
-    opkit.use_defaults("0.4", registry)
-    op.restart()
-    op.advance(40_000)  # a resync skips no apply
-    assert op.get(CHILD) == before
-    op.delete(app, propagation="orphan")
-    op.settle()
-    assert op.exists(CHILD)
-    assert not any(call.error for call in op.calls())
-    op.add(*CHILD, "other")
-    add_app(op, "a", "other")
-    assert isinstance(op.calls()[-1].error, opkit.AlreadyOwned)
-
-
 @pytest.mark.parametrize("method", ["sync", "apply"])
 def test_a_restart_sends_no_apply(start, method):
     op = start(method)
@@ -161,10 +126,10 @@ def test_a_restart_sends_no_apply(start, method):
 
 
 @each_owning_method
-@pytest.mark.parametrize("case", ["declared", "recreated owner", "clone", old_defaults("adopt=False"), "adopt=True"])
+@pytest.mark.parametrize("case", ["default", "recreated owner", "clone", "adopt=False", "adopt=True"])
 @pytest.mark.full(keep=6)
 def test_a_released_child_stays_released_when_its_annotations_are_rolled_back(start, method, case):
-    op = start(method, adopt={"adopt=False": False, "adopt=True": True}.get(case), is_declared=case != "adopt=False")
+    op = start(method, adopt={"adopt=False": False, "adopt=True": True}.get(case))
     app = add_app(op)
     earlier = dict(op.get(CHILD).annotations)
     if case == "clone":
@@ -265,33 +230,6 @@ def test_a_clone_never_gets_the_originals_child(start, target, adopt):
     assert op.get(*CHILD, target) == original
 
 
-@pytest.mark.rule("25.1")
-@pytest.mark.parametrize("method", ["sync", "create_only", "apply"])
-@pytest.mark.old_defaults
-def test_an_existing_object_names_the_declaration_once(start, method, caplog):
-    op = start(method, is_declared=False)
-    add_app(op, "a", "empty")
-    for namespace in ("first", "second"):
-        op.add(*CHILD, namespace)
-        add_app(op, "a", namespace)
-    (message,) = advice_in(caplog)
-    assert all(text in message for text in ("ConfigMap first/web", "App first/a", "adopt=False"))
-
-
-@pytest.mark.rule("25.1")
-@pytest.mark.parametrize(
-    ("method", "adopt", "count"), [("sync", False, 1), ("create_only", None, 1), ("sync", None, 0)]
-)
-@pytest.mark.old_defaults
-def test_a_clone_names_the_declaration_if_it_does_not_get_its_child(start, method, adopt, count, caplog):
-    op = start(method, adopt=adopt, is_declared=False)
-    add_app(op)
-    restore(op, op.get(CHILD), namespace="copy")
-    add_app(op, "a", "copy")
-    op.advance(60)
-    assert ["copy/web" in text and "another namespace" in text for text in advice_in(caplog)] == [True] * count
-
-
 @pytest.mark.parametrize(("adopt", "error"), [(True, "add owner="), ("no", "must be True, False or None")])
 def test_a_mistaken_adopt_argument_is_reported(event_injector, registry, adopt, error):
     @opkit.reconcile(APPS, registry=registry)
@@ -302,3 +240,72 @@ def test_a_mistaken_adopt_argument_is_reported(event_injector, registry, adopt, 
     add_app(op)
     assert error in str(op.calls()[0].error)
     assert not op.exists(CHILD)
+
+
+def add_without_origin(op, method):
+    """Add an App with a child that has only its owner reference, and that the operator has applied."""
+    app = op.get(op.add("apps", "a", spec={}))
+    reference = {"apiVersion": app["apiVersion"], "kind": "App", "name": "a", "uid": app.uid}
+    owners = [{**reference, "controller": True, "blockOwnerDeletion": True}]
+    op.add(*CHILD, metadata={"ownerReferences": owners}, data={"color": "blue"})
+    fields = {"f:data": {"f:color": {}}, "f:metadata": {"f:ownerReferences": {f'k:{{"uid":"{app.uid}"}}': {}}}}
+    entry = {"manager": "mine" if "manager" in method else "opkit/reconcile", "operation": "Apply", "apiVersion": "v1"}
+    op.modify(CHILD, {"metadata": {"managedFields": [{**entry, "fieldsType": "FieldsV1", "fieldsV1": fields}]}})
+    op.settle()
+    return app
+
+
+each_apply = pytest.mark.parametrize("method", [method for method in OWNING if method.startswith("apply")])
+
+
+@each_apply
+@pytest.mark.parametrize("loss", ["restore", "orphan"])
+def test_an_applied_child_gets_the_origin_that_it_lacks(start, method, loss):
+    op = start(method)
+    app = add_without_origin(op, method)
+    saved = op.get(CHILD)
+    op.delete(app, propagation="orphan" if loss == "orphan" else "background")
+    op.settle()
+    if loss == "restore":
+        restore(op, saved)
+    app = add_app(op)
+    assert owner_of(op.get(CHILD)) == app.uid
+    assert not any(call.error for call in op.calls())
+
+
+@each_apply
+def test_the_origin_is_added_only_once(start, method):
+    op = start(method)
+    app = add_without_origin(op, method)
+    before = op.get(CHILD)
+    rerun(op, app)
+    op.restart()
+    op.settle()
+    assert before.annotations["opkit/origin"] == f"opkit:default/web:App/a:{app.uid}"
+    assert op.get(CHILD) == before
+
+
+@each_apply
+def test_another_operators_origin_stays(start, method):
+    op = start(method)
+    app = add_app(op)
+    theirs = f"other:default/web:App/a:{app.uid}"
+    op.modify(CHILD, {"metadata": {"annotations": {"opkit/origin": theirs}}})
+    op.modify(app, {"spec": {"color": "red"}})
+    op.settle()
+    assert (op.get(CHILD).annotations["opkit/origin"], op.get(CHILD)["data"]) == (theirs, {"color": "red"})
+
+
+def test_an_object_that_was_applied_without_an_owner_gets_no_origin(event_injector, registry):
+    @opkit.reconcile(APPS, owns=["configmaps"], registry=registry)
+    async def reconcile(body, spec, cluster):
+        child = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "web"}, "data": spec}
+        await cluster.apply(child, owner=body if spec else None)
+
+    op = event_injector(registry)
+    op.add(*CHILD)
+    app = add_app(op)
+    op.modify(app, {"spec": {"color": "red"}})
+    op.settle()
+    child = op.get(CHILD)
+    assert (child["data"], child.annotations, owner_of(child)) == ({"color": "red"}, {}, None)
