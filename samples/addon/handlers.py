@@ -10,8 +10,6 @@ from random_values import check_same
 
 import opkit
 
-opkit.use_defaults("0.4")
-
 # Never from the spec, or an Addon's author could install anything with the operator's permissions.
 CHART = Path(os.environ.get("ADDON_CHART") or Path(__file__).with_name("chart")).absolute()
 KINDS = [

@@ -10,8 +10,6 @@ from storage import Storage, open_session
 
 import opkit
 
-opkit.use_defaults("0.4")
-
 SECRETS = opkit.watch("secrets", metadata_only=True)  # keeps the data of all Secrets out of the cache
 
 

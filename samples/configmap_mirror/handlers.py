@@ -11,8 +11,6 @@ from typing import Any
 import opkit
 from opkit import Body
 
-opkit.use_defaults("0.4")
-
 ENABLED = "mirror.example.com/enabled"
 NAMESPACES = "mirror.example.com/namespaces"
 ACCEPT_FROM = "mirror.example.com/accept-from"

@@ -19,8 +19,6 @@ from upgrades import Upgrade
 
 import opkit
 
-opkit.use_defaults("0.4")
-
 WAIT = 30  # a finalizer waits by returning a delay; a change of a child calls it sooner
 SECRETS = opkit.watch(V1Secret, metadata_only=True)  # keeps the data of all Secrets out of the cache
 JOBS = opkit.watch(V1Job, label_selector=children.PART_OF)

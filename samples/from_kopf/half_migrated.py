@@ -9,8 +9,6 @@ import kubernetes
 
 import opkit
 
-opkit.use_defaults("0.4")
-
 WEBSITES = ("example.com", "v1", "websites")
 PAGES = "example.com/pages"
 

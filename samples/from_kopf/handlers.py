@@ -6,8 +6,6 @@ from typing import Any
 import opkit
 from opkit import Body
 
-opkit.use_defaults("0.4")
-
 WEBSITES = "websites.v1.example.com"
 
 

@@ -5,9 +5,6 @@ from typing import Any
 
 import opkit
 
-# Selects defaults that are safe in a cluster that others use.
-opkit.use_defaults("0.4")
-
 
 @opkit.startup()
 def configure(settings: opkit.Settings) -> None:

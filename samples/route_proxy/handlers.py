@@ -13,7 +13,6 @@ from models import Proxy, ProxySpec, Route
 import opkit
 from opkit import Body, Cluster, Secondary
 
-opkit.use_defaults("0.4")
 opkit.rbac("routes.routing.example.org/status", verbs=["patch"])
 
 CONTROLLER = "example.com/route-proxy"

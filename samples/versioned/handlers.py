@@ -7,8 +7,6 @@ from models import AlphaMemcached, Memcached
 
 import opkit
 
-opkit.use_defaults("0.4")
-
 BUDGET = "example.com/cache-megabytes"  # an annotation of the Namespace
 CREATED_BY = "example.com/created-by"
 WHEN_FULL = "example.com/when-full"  # keeps the field that v1alpha1 lacks

@@ -12,8 +12,6 @@ from nameserver import canonical, create_dns, drop_dns, find_hosts
 import opkit
 from opkit import Body
 
-opkit.use_defaults("0.4")
-
 WEBAPPS = "webapps.v1.example.com"
 HOST_RETRY_DELAY = 30
 

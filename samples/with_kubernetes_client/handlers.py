@@ -14,8 +14,6 @@ from kubernetes.utils import parse_quantity
 import opkit
 from opkit import Body
 
-opkit.use_defaults("0.4")
-
 
 @opkit.startup()
 def configure(settings: opkit.Settings) -> None:

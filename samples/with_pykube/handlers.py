@@ -16,8 +16,6 @@ import pykube
 import opkit
 from opkit import Body
 
-opkit.use_defaults("0.4")
-
 ALPHABET = string.ascii_letters + string.digits
 
 

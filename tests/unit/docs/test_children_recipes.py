@@ -55,7 +55,6 @@ def recipe(event_injector):
     def start(text, *existing, **spec):
         (source,) = [one for one in BLOCKS if text in one]
         with opkit.Registry().as_default() as registry:
-            opkit.use_defaults("0.4")
             run_block(source, {"opkit": opkit, **HELPERS})
         op = event_injector(registry)
         for body in existing:

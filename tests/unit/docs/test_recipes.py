@@ -22,7 +22,6 @@ def source_with(text, page="recipes.md"):
 
 def registry_of(*sources):
     with opkit.Registry().as_default() as registry:
-        opkit.use_defaults("0.4")
         for source in sources:
             run_block(source, {"opkit": opkit, "__name__": __name__})
     return registry
