@@ -64,9 +64,6 @@ plugins:
             show_source: false
             signature_crossrefs: true
 
-# docs/upgrading.md links to these.
-not_in_nav: /docs/upgrading/from-*.md
-
 nav:
   - Start:
       - Overview: README.md
@@ -116,7 +113,6 @@ nav:
           - docs/reference/api/observer.md
           - docs/reference/api/queue.md
           - docs/reference/api/shared-queue.md
-      - docs/reference/defaults.md
       - docs/reference/settings.md
       - CLI: docs/reference/cli.md
       - Metrics: docs/reference/metrics.md
@@ -136,7 +132,6 @@ nav:
           - docs/reference/queue-backends.md
       - docs/reference/limitations.md
       - docs/reference/terms.md
-      - docs/reference/legacy-names.md
   - Samples:
       - Minimal: samples/minimal/README.md
       - Web application: samples/webapp/README.md
@@ -152,7 +147,6 @@ nav:
   - Project:
       - CHANGELOG.md
       - docs/upgrading.md
-      - docs/upgrading/old-defaults.md
       - docs/versioning.md
       - docs/performance.md
       - SECURITY.md

@@ -14,12 +14,7 @@ ROOT = Path(__file__).resolve().parents[2]
 PAGES = ("*.md", "docs/**/*.md", "samples/*/README.md", "benchmarks/README.md", "tests/compat/releases/README.md")
 COPIED = ("docs/*.svg", "docs/images/*", "docs/dashboards/*")
 # A search should find the manual first.
-RANKED_LAST = (
-    "CHANGELOG.md",
-    "docs/upgrading",
-    "docs/maintainers/specification.md",
-    "docs/reference/legacy-names.md",
-)
+RANKED_LAST = ("CHANGELOG.md", "docs/upgrading.md", "docs/maintainers/specification.md")
 LINK = re.compile(r"(?<=\]\()[\w./-]+(?=[#)])")
 PICTURE = re.compile(r'<picture>\s*<source [^>]*srcset="(.*?)">\s*<img alt="(.*?)" src="(.*?)">\s*</picture>')
 
