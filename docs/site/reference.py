@@ -18,7 +18,6 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 import opkit
-from opkit._aliases.members import current_name
 from opkit._core.config.settings import _Unset
 
 GENERATED = re.compile(r"^<!-- generated: (.*?) -->\n(.*?)^<!-- end generated -->$", re.MULTILINE | re.DOTALL)
@@ -57,11 +56,9 @@ def on_page_markdown(markdown: str, **_: Any) -> str:
     return GENERATED.sub(replace, markdown)
 
 
-# Names come from the source, because the imported modules and classes also have the legacy names.
-
-
 @functools.cache
 def _source(module: str) -> list[ast.stmt]:
+    """Return a module's statements. Only the source has the docstrings of attributes."""
     return ast.parse(inspect.getsource(importlib.import_module(module))).body
 
 
@@ -174,7 +171,7 @@ def settings_groups(group: Any = None, name: str = "settings") -> Iterator[Setti
     """Yield the top-level settings, and then each group of settings."""
     group = group or opkit.Settings()
     path = next(path for path, thing in exports().items() if thing is type(group))
-    fields = {current_name(type(group), field.name): field for field in dataclasses.fields(group)}
+    fields = {field.name: field for field in dataclasses.fields(group)}
     public = [key for key in fields if not key.startswith("_")]
     nested = [key for key in public if dataclasses.is_dataclass(getattr(group, key))]
     yield SettingsGroup(name, path, {key: fields[key] for key in public if key not in nested})

@@ -6,12 +6,10 @@ import runpy
 
 import click
 
-from opkit._aliases.names import HANDLER_ARGUMENTS
 from opkit._cli import main
 from opkit._registry.declarations.arguments import ARGUMENTS
 from opkit._registry.declarations.signature import HandlerRole
 from opkit._runtime.handlers.run import Run
-from tests.compat.surface.python_api import read_documents
 from tests.support import ROOT
 
 FOLDER = ROOT / "docs" / "reference"
@@ -30,12 +28,6 @@ def test_every_exported_name_is_documented():
     assert [path for path in EXPORTS if not REFERENCE["docstring"](path)] == []
 
 
-def test_a_recording_of_this_release_would_cover_the_reference():
-    documents = read_documents(ROOT)
-    assert set(EXPORTS) <= set(documents["paths"])
-    assert {*ARGUMENTS, "sync", "drain", "visibility_timeout"} <= set(documents["words"].split())
-
-
 def test_opkit_run_reads_the_documented_variables(monkeypatch):
     root = click.Context(main, info_name="opkit", **main.context_settings)
     run = main.get_command(root, "run")
@@ -52,7 +44,7 @@ def test_opkit_run_reads_the_documented_variables(monkeypatch):
 def test_declared_handler_arguments_match_those_a_run_provides():
     given = set(inspect.signature(Run).parameters) - {"raw", "controller", "tools", "number", "has_default_timeout"}
     given |= {"errors"} & set(Run.__annotations__)  # set only if there are errors
-    given |= {*Run.makers, *HANDLER_ARGUMENTS} - {"calls", "used_external_fields"}
+    given |= set(Run.makers) - {"calls", "used_external_fields"}
     given.remove("collector_wait")  # for `cluster`, not for handlers
     assert given == HandlerRole.DELETE.known | HandlerRole.INVALID.known
-    assert {*ARGUMENTS, *HANDLER_ARGUMENTS} == {name for role in HandlerRole for name in role.known}
+    assert set(ARGUMENTS) == {name for role in HandlerRole for name in role.known}
