@@ -27,7 +27,7 @@ def start(tmp_path):
     running = []
 
     def run(*args):
-        command = [sys.executable, "-c", RUN, "--kubeconfig", str(tmp_path / "kc"), *map(str, args)]
+        command = [sys.executable, "-c", RUN, "--write-kubeconfig", str(tmp_path / "kc"), *map(str, args)]
         process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
         running.append(process)
         assert "listens on http://127.0.0.1:" in process.stdout.readline()
@@ -107,12 +107,11 @@ def test_a_state_file_serves_one_process_at_a_time(start, tmp_path):
 
 
 @pytest.mark.rule("21.3")
-@pytest.mark.parametrize("option", ["--kubeconfig", "--write-kubeconfig"])
 @pytest.mark.parametrize("name", ["config", "link"])
-def test_a_users_kubeconfig_is_kept(tmp_path, option, name):
+def test_a_users_kubeconfig_is_kept(tmp_path, name):
     (tmp_path / "config").write_text(content := "users: [{name: me, user: {token: mine}}]")
     (tmp_path / "link").symlink_to("config")
-    result = apiserver(option, str(tmp_path / name))
+    result = apiserver("--write-kubeconfig", str(tmp_path / name))
     assert result.exit_code == 1 and "pass a new file" in result.output
     assert (tmp_path / name).read_text() == content
 

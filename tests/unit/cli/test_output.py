@@ -34,6 +34,7 @@ def test_json_logs_keep_the_message(capsys):
 def test_explain_escapes_the_names_of_owners(opkit_command, monkeypatch):
     found = dict.fromkeys(("namespace", "generation", "finalizers", "deleted", "gone", "elsewhere"))
     found |= {"resource": "pods", "name": "web", "owners": [f"{UNSAFE}\nforged"], "decisions": [], "controllers": []}
+    found["undeclared_finalizers"] = []
     monkeypatch.setattr(status_client.StatusClient, "get", lambda *_: found)
     assert rf"owned by {ESCAPED}\nforged" in opkit_command("explain", "pods", "web", "--url", "127.0.0.1").stdout
 
@@ -42,10 +43,10 @@ def test_explain_escapes_the_names_of_owners(opkit_command, monkeypatch):
 @pytest.mark.parametrize(
     ("command", "address", "message"),
     [
-        ("backlog --queue", "host=db password=hunter2", "not a URL"),
-        ("backlog --queue", "password=hunter2://fish", "not a URL"),
-        ("backlog --queue", "mysql://me:hunter2@db", "mysql://"),
-        ("backlog --queue", "redis://:a@127.0.0.1/hunter2@db", "%40"),
+        ("queue --queue", "host=db password=hunter2", "not a URL"),
+        ("queue --queue", "password=hunter2://fish", "not a URL"),
+        ("queue --queue", "mysql://me:hunter2@db", "mysql://"),
+        ("queue --queue", "redis://:a@127.0.0.1/hunter2@db", "%40"),
         ("status --url", "http://me:hunter2/fish@shop", "'http://shop'"),
         ("run --liveness", "http://me:hunter2@127.0.0.1:x/h", "needs a URL"),
         ("run --metrics", "me:hunter2@127.0.0.1:80", "needs an address"),
