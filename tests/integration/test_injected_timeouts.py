@@ -33,7 +33,7 @@ async def delete_async(api: kubernetes_asyncio.client.ApiClient):
     await kubernetes_asyncio.client.CoreV1Api(api).delete_namespaced_secret("lost", "default")
 
 
-@pytest.mark.rule("25.5")
+@pytest.mark.rule("6.11")
 @pytest.mark.parametrize(("handler", "error"), [(delete, "ReadTimeoutError"), (delete_async, "TimeoutError")])
 def test_a_request_without_a_response_fails_the_run(handler, error):
     registry = opkit.Registry()

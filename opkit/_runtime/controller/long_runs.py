@@ -1,4 +1,4 @@
-"""Warn about a run that has lasted for minutes, and say where it waits (rule 25.7)."""
+"""Warn about a run that has lasted for minutes, and say where it waits (rule 6.11)."""
 
 from __future__ import annotations
 

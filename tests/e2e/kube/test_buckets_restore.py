@@ -212,7 +212,7 @@ def test_a_restore_with_status_deletes_a_bucket_only_after_a_handover(source, ta
     assert stored_ids(storage) == {original_ids["invoices"]}  # its deletion policy is Retain
 
 
-@pytest.mark.rule("25.8")
+@pytest.mark.rule("24.10")
 def test_neither_flux_nor_a_replace_hands_a_bucket_over(source, target, storage, tmp_path):
     backup = source.export()
     target.restore(backup)

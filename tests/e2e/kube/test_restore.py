@@ -239,7 +239,7 @@ def test_a_retention_ends_only_if_the_owners_policy_is_current(site, monkeypatch
         eventually(lambda: not scenario.stored(), 60)
 
 
-@pytest.mark.rule("25.3", "25.4")
+@pytest.mark.rule("7.30")
 @pytest.mark.parametrize("export_options", [[], ["--show-managed-fields"]], ids=["plain", "with managedFields"])
 def test_a_clone_in_other_namespaces_owns_only_its_own_children(scenario, site, monkeypatch, export_options):
     originals = scenario.stored()

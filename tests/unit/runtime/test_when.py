@@ -357,7 +357,7 @@ def opt_in(event_injector, registry):
     return event_injector(registry)
 
 
-@pytest.mark.rule("25.2")
+@pytest.mark.rule("2.17")
 def test_a_raising_condition_fails_the_run_until_it_is_true(opt_in, caplog):
     web = opt_in.add("webs", "a")
     before = opt_in.get(web)
@@ -372,7 +372,7 @@ def test_a_raising_condition_fails_the_run_until_it_is_true(opt_in, caplog):
     assert opt_in.get(web).status["seen"]
 
 
-@pytest.mark.rule("25.2")
+@pytest.mark.rule("2.17")
 def test_an_object_fails_only_while_its_condition_raises(opt_in):
     web = opt_in.add("webs", "a")
     for value in (None, "false", None, "false"):
@@ -381,7 +381,7 @@ def test_an_object_fails_only_while_its_condition_raises(opt_in):
         assert opt_in.metric("opkit_objects_failing") == (value is None)
 
 
-@pytest.mark.rule("25.2")
+@pytest.mark.rule("2.17")
 def test_a_raising_condition_blocks_no_deletion(opt_in):
     web = opt_in.add("webs", "a", labels={"opt-in": "true"})
     opt_in.drain()
@@ -393,7 +393,7 @@ def test_a_raising_condition_blocks_no_deletion(opt_in):
     assert not opt_in.exists(web)
 
 
-@pytest.mark.rule("25.2")
+@pytest.mark.rule("2.17")
 def test_a_raising_event_filter_still_accepts_the_event(event_injector, registry):
     opkit.reconcile(*PRIMARY, generic=has_opted_in, registry=registry)(lambda: None)
     op = event_injector(registry)

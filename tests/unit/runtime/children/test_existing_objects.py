@@ -6,7 +6,7 @@ import pytest
 
 import opkit
 
-pytestmark = pytest.mark.rule("25.3")
+pytestmark = pytest.mark.rule("7.30")
 
 APPS = "apps.v1.example.com"
 CHILD = ("configmaps", "web")
@@ -176,7 +176,6 @@ def test_an_interrupted_adoption_does_not_look_like_a_release(start):
     assert owner_of(op.get(CHILD)) == app.uid
 
 
-@pytest.mark.rule("25.4")
 @each_method
 @pytest.mark.parametrize("adopt", [None, False])
 @pytest.mark.parametrize("has_managers", [False, True])
@@ -201,7 +200,6 @@ def test_a_clone_owns_the_children_that_were_restored_with_it(start, method, ado
     assert not any(call.error for call in op.calls())
 
 
-@pytest.mark.rule("25.4")
 @pytest.mark.parametrize("has_managers", [False, True])
 @pytest.mark.parametrize(("name", "namespace"), [("b", "copy"), ("a", "third")])
 def test_a_copy_is_not_given_to_another_owner(start, name, namespace, has_managers):
@@ -215,7 +213,6 @@ def test_a_copy_is_not_given_to_another_owner(start, name, namespace, has_manage
     assert op.get(child) == before
 
 
-@pytest.mark.rule("25.4")
 @pytest.mark.parametrize("target", ["default", "shared", "copy"])
 @pytest.mark.parametrize("adopt", [None, True])
 def test_a_clone_never_gets_the_originals_child(start, target, adopt):

@@ -757,7 +757,7 @@ def test_a_crd_may_be_followed_by_its_objects(sync_of):
     assert op.get("parts", "p", "a").metadata["ownerReferences"][0]["name"] == "a"
 
 
-@pytest.mark.rule("13.22", "25.3")
+@pytest.mark.rule("13.22", "7.30")
 def test_a_crd_is_created_once_the_test_has_deleted_the_guessed_one(event_injector, registry):
     part = {"apiVersion": "example.com/v1", "kind": "Part", "metadata": {"name": "p", "namespace": "default"}}
 

@@ -59,7 +59,7 @@ def peer_of(source, phase, state="live"):
     return Peer("own", "a", "default", digest_of("r1"), record_of(source, phase), state == "marked", state == "deleted")
 
 
-@pytest.mark.rule("24.10", "24.13", "25.8")
+@pytest.mark.rule("24.10", "24.13")
 @table("""
     source         phase        value  writer    expected
     none           -            r1     client    unconfirmed

@@ -319,7 +319,7 @@ def test_a_retried_delete_handler_sees_a_restored_object(with_delete_handler, se
     assert list(service.tokens) == ["r1"]
 
 
-@pytest.mark.rule("24.14", "25.8")
+@pytest.mark.rule("24.14", "24.10")
 def test_an_overwritten_id_needs_the_same_evidence_as_any_deletion(start, service, forbid_trial):
     op = start(namespaces=TWO_NAMESPACES)
     op.fail("get", "namespaces").times(100, status=403)

@@ -37,7 +37,7 @@ def follow(op, app, message):
     op.drain()
 
 
-@pytest.mark.rule("25.8")
+@pytest.mark.rule("24.10")
 @pytest.mark.parametrize("spec", [{}, {"bucket": "photos"}, {"readsStatus": True}], ids=str)
 @pytest.mark.parametrize("is_reconciled", [False, True])
 @pytest.mark.full(keep=2)
@@ -51,7 +51,7 @@ def test_removing_the_record_hands_nothing_over(start, service, spec, is_reconci
     assert "no record shows" in warnings(op)["ExternalResourceKept"]
 
 
-@pytest.mark.rule("25.8")
+@pytest.mark.rule("24.10")
 @pytest.mark.parametrize("is_plain", [False, True])
 def test_an_object_that_lost_its_record_keeps_working_and_is_told_how_to_regain_it(start, service, is_plain):
     op = start(is_plain)
@@ -127,7 +127,7 @@ def test_the_old_object_keeps_a_resource_that_was_handed_over(start, service):
     assert service.tokens == {}
 
 
-@pytest.mark.rule("25.8")
+@pytest.mark.rule("24.10")
 @pytest.mark.parametrize("state", ["created", "creating", "marked"])
 @pytest.mark.parametrize("is_reconciled", [False, True])
 @pytest.mark.full(keep=2)
@@ -147,7 +147,7 @@ def test_an_id_that_another_client_writes_gives_no_right(start, service, state, 
     assert list(service.tokens) == [foreign]
 
 
-@pytest.mark.rule("25.8")
+@pytest.mark.rule("24.10")
 @pytest.mark.parametrize("writer", ["handler", "restore"])
 def test_only_the_operator_can_update_an_id_with_several_fields(event_injector, registry, writer):
     deleted = []
@@ -167,7 +167,7 @@ def test_only_the_operator_can_update_an_id_with_several_fields(event_injector, 
     assert deleted == [{"name": "r2", "region": "east"} if writer == "handler" else None]
 
 
-@pytest.mark.rule("25.8")
+@pytest.mark.rule("24.10")
 @pytest.mark.parametrize("spec", [{}, {"bucket": "photos"}], ids=["created", "adopted"])
 @pytest.mark.opkit_faults
 @pytest.mark.full
@@ -197,7 +197,7 @@ def test_clearing_an_imported_id_warns_of_the_second_resource(start, service, ha
     assert "gets a new external resource" in warnings(op)["ExternalIDCleared"]
 
 
-@pytest.mark.rule("24.10", "25.8")
+@pytest.mark.rule("24.10")
 def test_a_lost_response_does_not_lose_the_warning(start):
     op, app = restore_elsewhere(start)
     op.fail("patch", "apps").reply_lost()

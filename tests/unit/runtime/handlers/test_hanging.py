@@ -33,7 +33,7 @@ def long_runs(caplog):
     return [message for message in caplog.messages if "has been running for 5 minutes" in message]
 
 
-@pytest.mark.rule("25.5")
+@pytest.mark.rule("6.11")
 @pytest.mark.parametrize(
     ("where", "timeout", "durations"),
     [
@@ -60,7 +60,7 @@ def test_a_handler_times_out_unless_the_program_says_otherwise(event_injector, r
     assert [call.duration for call in op.calls() if call.outcome == "failure"] == durations
 
 
-@pytest.mark.rule("25.5", "25.7")
+@pytest.mark.rule("6.11")
 @pytest.mark.parametrize("decorator", [opkit.finalizer, opkit.delete])
 def test_a_cleanup_is_reported_and_times_out(event_injector, registry, caplog, decorator):
     opkit.reconcile(APPS, registry=registry)(lambda: None)
@@ -77,7 +77,7 @@ def test_a_cleanup_is_reported_and_times_out(event_injector, registry, caplog, d
     assert "took longer than 600.0 s; to allow more, set timeout=" in caplog.text
 
 
-@pytest.mark.rule("25.5")
+@pytest.mark.rule("6.11")
 def test_a_poll_for_all_objects_times_out(event_injector, registry, caplog):
     polls = []
     opkit.reconcile(APPS, registry=registry)(lambda: None)
@@ -104,7 +104,7 @@ def test_a_long_run_names_the_line_of_an_async_generator(event_injector, registr
     assert "in pages, `yield await asyncio.sleep(1e6)`" in message
 
 
-@pytest.mark.rule("25.1", "25.7")
+@pytest.mark.rule("6.11")
 @pytest.mark.parametrize(("handler", "line"), [(hang, "await asyncio.sleep(1e6)"), (hang_in_thread, "cluster.list(")])
 def test_each_long_run_says_where_it_waits(event_injector, registry, caplog, handler, line):
     opkit.reconcile(APPS, timeout=None, registry=registry)(handler)
@@ -127,7 +127,7 @@ def test_each_long_run_says_where_it_waits(event_injector, registry, caplog, han
     assert len(long_runs(caplog)) == 2
 
 
-@pytest.mark.rule("25.7")
+@pytest.mark.rule("6.11")
 def test_a_run_is_timed_from_its_own_start(event_injector, registry, caplog):
     opkit.reconcile(APPS, timeout=None, registry=registry)(hang)
     op = event_injector(registry)
@@ -140,7 +140,7 @@ def test_a_run_is_timed_from_its_own_start(event_injector, registry, caplog):
     assert len(long_runs(caplog)) == 1
 
 
-@pytest.mark.rule("25.5")
+@pytest.mark.rule("6.11")
 def test_the_default_timeout_does_not_delay_the_warning_about_a_thread(event_injector, registry, caplog):
 
     @opkit.reconcile(APPS, registry=registry)
@@ -162,7 +162,7 @@ async def list_secrets_async(spec, api: kubernetes_asyncio.client.ApiClient):
     await kubernetes_asyncio.client.CoreV1Api(api).list_namespaced_secret("default", **spec)
 
 
-@pytest.mark.rule("25.5")
+@pytest.mark.rule("6.11")
 @pytest.mark.parametrize("handler", [list_secrets, list_secrets_async])
 @pytest.mark.parametrize(
     ("options", "result"), [({}, ("failure", 70)), ({"_request_timeout": 200.0}, ("success", 100))]
@@ -177,7 +177,7 @@ def test_an_injected_clients_request_times_out(event_injector, registry, handler
     assert (op.calls()[0].outcome, op.calls()[0].duration) == result
 
 
-@pytest.mark.rule("25.5")
+@pytest.mark.rule("6.11")
 def test_an_injected_clients_watch_may_be_silent(event_injector, registry):
 
     @opkit.reconcile(APPS, registry=registry)

@@ -18,7 +18,7 @@ def test_a_namespace_contradicts_all_namespaces(event_injector, registry):
     assert "remove one" in str(op.calls()[0].error)
 
 
-@pytest.mark.rule("25.6")
+@pytest.mark.rule("7.18")
 @pytest.mark.parametrize("role", ["reconcile", "validate", "poll"])
 def test_the_default_is_the_objects_namespace(event_injector, registry, role):
     seen = []
@@ -42,7 +42,7 @@ def test_the_default_is_the_objects_namespace(event_injector, registry, role):
     assert seen[:4] == [["default"], ["other"], ["default", "other"], ["worker"]]
 
 
-@pytest.mark.rule("25.6")
+@pytest.mark.rule("7.18")
 def test_a_cluster_scoped_objects_handler_lists_all_namespaces(event_injector, registry):
 
     @opkit.reconcile("nodes", registry=registry)
