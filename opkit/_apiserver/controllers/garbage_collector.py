@@ -166,7 +166,7 @@ class GarbageCollector:
     def restore(self, commit: Commit) -> None:
         """Track an object from a state file. A live Namespace is not collected on loading, even without its owner."""
         self.track(commit)
-        # Earlier releases kept it, so it may have contents that no one means to lose.
+        # A state file can have such a Namespace, with contents that no one means to lose.
         if commit.key == NAMESPACES and commit.body and not commit.body["metadata"].get("deletionTimestamp"):
             self._due.remove((commit.key, "", commit.record.name))
 

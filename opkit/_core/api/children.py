@@ -58,8 +58,8 @@ def create_only(body: object) -> CreateOnly | None:
 
     Use it for generated passwords and immutable objects, like Pods and Jobs. `sync` returns the stored object, so read
     generated values from that. Like any child, it is created again after a deletion, and pruned when you omit it.
-    An existing object that someone else provided is neither changed nor adopted: `sync`
-    raises `AlreadyOwned` unless you pass `adopt=True`. `None` is returned unchanged.
+    An existing object that someone else provided is neither changed nor adopted: `sync` raises `AlreadyOwned` unless
+    you pass `adopt=True`. `None` is returned unchanged.
 
     ```python
     import secrets

@@ -60,7 +60,7 @@ class ExternalRecord:
     nonce: str = "00000000"
     phase: Phase = Phase.CREATING
     path: str | None = None
-    """The object's namespace and name. The short format has only the UID, the time and the nonce."""
+    """The object's namespace and name, unless the record has the short format."""
     crd: str | None = None
     """The UID of the CRD, which identifies the cluster."""
     digest: str | None = None
@@ -108,13 +108,18 @@ class ExternalRecord:
         return " ".join([self.uid, self.time.strftime(_TIME_FORMAT), self.nonce, *words])
 
     @property
+    def is_short(self) -> bool:
+        """Return whether the annotation has only the UID, the time and the nonce. That format records no success."""
+        return self.path is None
+
+    @property
     def current_digest(self) -> str | None:
         """Return the hash of the ID to which the phase refers."""
         return self.shared if self.phase.keeps_resource else self.digest
 
     def is_for(self, raw: Raw) -> bool:
         """Return whether the annotation was written for an object, and not copied or restored to it."""
-        return self.uid == identity(raw) and self.path in (None, reference(raw))
+        return self.uid == identity(raw) and (self.is_short or self.path == reference(raw))
 
 
 def _number(text: str, *, default: float) -> float:

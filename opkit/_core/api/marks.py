@@ -103,7 +103,7 @@ MARKS = (
     Mark("labels", OWNER_LABEL, shows_ownership=True),
     Mark("labels", ANCHOR_LABEL),
     Mark("annotations", PROVENANCE_ANNOTATION, shows_ownership=True),
-    Mark("annotations", OWNER_KIND_ANNOTATION, is_compared=False, shows_ownership=True),  # older children lack it
+    Mark("annotations", OWNER_KIND_ANNOTATION, shows_ownership=True),
     Mark("annotations", KEEP_ANNOTATION, InManifest.WITH_USER_VALUE, shows_ownership=True),
     Mark("annotations", FIELDS_PREFIX, InManifest.NEVER, is_compared=False),
     Mark("annotations", DIGEST_ANNOTATION, InManifest.NEVER, is_compared=False),

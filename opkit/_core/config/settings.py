@@ -272,9 +272,6 @@ def _parse_enum(name: str, value: str, kind: type[enum.Enum]) -> enum.Enum:
 # The maximum length of an error message in HTTP responses.
 _LONGEST_SHOWN = 300
 
-DEFAULT_TIMEOUT = 600.0
-"""The default time limit for a handler, in seconds."""
-
 
 @dataclasses.dataclass(eq=False, repr=False)
 class ReconcileSettings(Group):
@@ -295,7 +292,7 @@ class ReconcileSettings(Group):
     Seconds (+-10 %) after its last reconcile until an unchanged object is reconciled again; `None` disables resync.
     """
 
-    timeout: float | None = DEFAULT_TIMEOUT
+    timeout: float | None = 600.0
     """The time limit for one reconcile, in seconds; `None` means no limit."""
 
     skip_no_op_applies: bool = True

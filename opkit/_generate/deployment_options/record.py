@@ -74,7 +74,7 @@ class Option:
 
     @property
     def expression(self) -> str:
-        """Return the template code for the option's Helm value, which is nil if older values lack its section."""
+        """Return the template code for the option's Helm value, which is nil if the stored values lack its section."""
         assert self.helm is not None
         return f"($.Values.{self.helm.section}){self.helm.path.removeprefix(self.helm.section)}"
 

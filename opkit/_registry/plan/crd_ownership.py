@@ -51,16 +51,12 @@ def rejection_hint(crd: Raw) -> str:
     return f"; {_FOREIGN_FIX}" if is_reserved or is_builtin(group, crd["spec"]["names"]["plural"]) else ""
 
 
-def doubtful_crds(plan: Plan) -> list[tuple[Raw, ClassDeclaration]]:
-    """Return each unconfirmed CRD in whose API group no handler reconciles any kind, with its first class."""
-    groups = set(_reconciled_groups(plan))
-    return [(crd, declaration) for crd, declaration in unconfirmed_crds(plan) if crd["spec"]["group"] not in groups]
-
-
 def unreconciled_crds(plan: Plan) -> Iterator[Problem]:
-    """Yield a problem for each doubtful CRD."""
-    for crd, declaration in doubtful_crds(plan):
-        yield ownership_problem(crd, declaration, f"no handler reconciles any kind in {crd['spec']['group']}")
+    """Yield a problem for each unconfirmed CRD in whose API group no handler reconciles any kind."""
+    groups = set(_reconciled_groups(plan))
+    for crd, declaration in unconfirmed_crds(plan):
+        if (group := crd["spec"]["group"]) not in groups:
+            yield ownership_problem(crd, declaration, f"no handler reconciles any kind in {group}")
 
 
 def _reconciled_groups(plan: Plan) -> Iterator[str]:

@@ -11,7 +11,7 @@ from opkit._core.api.body import Raw, is_deleting, metadata
 from opkit._core.api.conditions import are_changed, were_read
 from opkit._core.api.resource import TrackedResource
 from opkit._core.api.watch import MetadataBody, cached_metadata
-from opkit._core.config.settings import DEFAULT_TIMEOUT, Settings
+from opkit._core.config.settings import ReconcileSettings, Settings
 from opkit._core.counters import ControllerCounters
 from opkit._core.reconcile.report import Call, Outcome, Report, Subject, failed_request, skipped
 from opkit._core.reconcile.results import LONGEST_DELAY, Result, success
@@ -79,7 +79,7 @@ class HandlerCalls:
         self._clock = clock
         self._status_warnings = StatusWarnings()
         self._timeout = settings.reconcile.timeout if isinstance(plan.timeout, FromSettings) else plan.timeout
-        self._has_default_timeout = self._timeout == DEFAULT_TIMEOUT
+        self._has_default_timeout = self._timeout == ReconcileSettings.timeout
         self._on_call = observer.on_call if observer.wants("on_call") else None
 
     async def reconcile(self, raw: Raw, request: Request, collector_wait: CollectorWait | None = None) -> Report:

@@ -144,7 +144,7 @@ def _is_copy(peer: Peer, value: Any) -> bool:
         return False  # it may be the creator, and have lost its record
     if peer.digest == record.shared:
         return True
-    return record.path not in (None, peer.path) and not is_another_id(record, value)
+    return not record.is_short and record.path != peer.path and not is_another_id(record, value)
 
 
 def takes_precedence(phase: Phase, owners: Collection[Peer]) -> bool:

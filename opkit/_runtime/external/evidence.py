@@ -67,7 +67,7 @@ class EvidenceReader:
     async def absence(self, raw: Raw) -> Absence:
         """Return why an object has no ID."""
         record = stored_record(raw, self._field)
-        if record is None or record.path is not None or record.is_for(raw):
+        if record is None or not record.is_short or record.is_for(raw):
             return phases.absence(raw, record)
         lists = await self._lists(raw)  # an object waits if its original is in a list that has failed
         return phases.absence(raw, record, has_original=lists.has(record.uid))

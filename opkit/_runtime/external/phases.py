@@ -53,13 +53,13 @@ class RecordEvidence:
 
 
 def absence(raw: Raw, record: ExternalRecord | None, *, has_original: bool = False) -> Absence:
-    """Return why an object has no ID. `has_original` matters only for a record without the object's name."""
+    """Return why an object has no ID. `has_original` matters only for a record in the short format."""
     if record is None or record.phase is Phase.REJECTED:
         return Absence.NEW
     if record.phase is Phase.FORGOTTEN:
         return Absence.FORGOTTEN if record.is_for(raw) else Absence.NEW
     if not record.is_for(raw):
-        is_copy = has_original if record.path is None else record.path != reference(raw)
+        is_copy = has_original if record.is_short else record.path != reference(raw)
         return Absence.COPY if is_copy else Absence.NOT_RESTORED
     if record.phase in CREATORS:
         return Absence.UNKNOWN_OUTCOME
@@ -108,8 +108,7 @@ def _is_proven(evidence: RecordEvidence, phase: Phase) -> bool:
     if evidence.own_record is None:
         return is_recorded and phase is Phase.RESTORED
     if record.phase is Phase.CREATING:
-        # A record without the object's name stays in this phase after a success.
-        return record.path is None or evidence.is_stored_by_operator
+        return record.is_short or evidence.is_stored_by_operator
     is_update = phase is record.phase and not is_another_id(record, evidence.value)
     return is_recorded or (is_update and evidence.is_stored_by_operator)
 
@@ -132,7 +131,7 @@ def updated(evidence: RecordEvidence, now: datetime.datetime) -> ExternalRecord:
     digest = digest_of(evidence.value)
     record = evidence.own_record or ExternalRecord(identity(evidence.raw), now)
     time = record.time
-    if record.phase is Phase.CREATING and record.path is not None:
+    if record.phase is Phase.CREATING and not record.is_short:
         # The grace period begins when `create` has returned. The annotation has whole seconds, so round up.
         time = now + datetime.timedelta(microseconds=999_999)
     record = dataclasses.replace(

@@ -24,7 +24,6 @@ from typing import Any
 from opkit import _tracing
 from opkit._core.api.body import Raw, identity, is_deleting, metadata, reference
 from opkit._core.api.resource import TrackedResource
-from opkit._core.config.settings import DEFAULT_TIMEOUT
 from opkit._core.reconcile.report import Outcome
 from opkit._core.reconcile.triggers import Trigger
 from opkit._core.timing.backoff import TokenBucket, exponential
@@ -130,6 +129,9 @@ _LONGEST_PAUSE = 600.0
 
 # The timeout of one object's poll in seconds, unless its interval is longer. It occupies a concurrency slot.
 _LONGEST_FETCH = 60.0
+
+# The least number of seconds that a poll for all objects may take.
+_SHORTEST_TIMEOUT_FOR_ALL = 600.0
 
 # One extra poll is allowed per this fraction of the interval.
 _EXTRA_SHARE = 0.1
@@ -363,7 +365,7 @@ class Poller:
     def _timeout_for_all(self) -> float | None:
         """Return the timeout of a poll for all objects. A short one that is meant for one reconcile does not apply."""
         configured = self._runtime.settings.reconcile.timeout
-        return None if configured is None else max(DEFAULT_TIMEOUT, configured, self._poll.interval)
+        return None if configured is None else max(_SHORTEST_TIMEOUT_FOR_ALL, configured, self._poll.interval)
 
     def _warn_of_long_poll(self) -> None:
         logger.warning("The poll %s has been running for %g minutes.", self.name, LONG_RUN / 60)
