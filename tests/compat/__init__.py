@@ -1,7 +1,7 @@
 """
-Fixtures for the two compatibility promises: released programs keep working, and stored data stays readable.
+Provide the data that releases have stored, and the programs that wrote it.
 
-releases/README.md lists the recorded releases. The tests are in the `compat` folder of each tier.
+releases/README.md lists the fixtures. Their tests are in the `compat` folder of each tier.
 """
 
 import json
@@ -11,34 +11,22 @@ import sys
 from pathlib import Path
 
 import pytest
+from packaging.version import Version
 
 RELEASES = Path(__file__).with_name("releases")
 ENVIRONMENT = {key: value for key, value in os.environ.items() if not key.startswith(("OPKIT_", "KUBE"))}
 
-# The files of formats that are newer than a release.
-SINCE_0_6 = {"kind-records.json"}
-SINCE_0_5 = {"recreated.json", *SINCE_0_6}
-SINCE_0_4 = {"shared-cluster.json", *SINCE_0_5}
-SINCE_0_3 = {"retained.json", *SINCE_0_4}
-SINCE_0_2 = {"ownership.json", "external.json", "protected.json", "generated", *SINCE_0_3}
-NOT_RECORDED = {
-    "a443451": {"synced.json", "selected.json", "cleanups.json", "certificates.json", *SINCE_0_2},
-    "6bd3dff6": SINCE_0_2,
-    "34f949f7": SINCE_0_3,
-    "3be14448": SINCE_0_4,
-    "745c0c48": SINCE_0_5,
-    "0fb3f0b7": SINCE_0_6,
-}
+
+def releases_with(file):
+    """Return the folders that have a version of a fixture, oldest first."""
+    return sorted((path.parent for path in RELEASES.glob(f"*/{file}")), key=lambda folder: Version(folder.name))
 
 
 def each_release_with(file):
-    """Parametrize a test with the releases that have a format. The test fails if one of them lacks the file."""
-    folders = sorted(path for path in RELEASES.iterdir() if path.is_dir())
-    found = [pytest.param(path, id=path.name) for path in folders if file not in NOT_RECORDED.get(path.name, ())]
-    return pytest.mark.parametrize("release", found)
-
-
-each_release = each_release_with("surface.json")
+    """Parametrize a test with the folders that have a version of a fixture."""
+    folders = releases_with(file)
+    assert folders, f"no release has {file}"  # pytest would only skip the test
+    return pytest.mark.parametrize("release", folders, ids=lambda folder: folder.name)
 
 
 def read_json(path):

@@ -34,11 +34,9 @@ class Service:
         return next((bucket for bucket, stored in self.buckets.items() if stored == token), None)
 
 
-def bucket_operator(service, can_find=True, defaults=None):
+def bucket_operator(service, can_find=True):
     """Return an operator that keeps a bucket's ID in the status field that `spec.field` names."""
     registry = opkit.Registry()
-    if defaults:
-        opkit.use_defaults(defaults, registry=registry)
     find = service.find if can_find else None
 
     @opkit.reconcile(*WIDGETS, registry=registry)

@@ -6,7 +6,7 @@ import json
 from unittest import mock
 
 import opkit
-from opkit.testing import FakeEventInjector, Town
+from opkit.testing import FakeEventInjector, ReplicaGroup
 from opkit.testing._replicas import group
 
 WIDGETS = ("example.com", "v1", "widgets")
@@ -75,21 +75,21 @@ class Replicas:
     """Run replicas with a single leader, or sharded by a key of `SHARDS`, and record who reconciles each widget."""
 
     def __init__(self, mode):
-        self.owners, self.terms = {}, []
+        self.owners, self.fencing_tokens = {}, []
         registry, settings = opkit.Registry(), opkit.Settings()
         settings.parallel.limit = 16
         settings.leader_election.lease_name = "shop"
-        settings.leader_election.mode = "scoped" if mode in SHARDS else "single"
+        settings.leader_election.mode = "sharded" if mode in SHARDS else "single"
         if mode in SHARDS:
-            settings.leader_election.scope = opkit.Shards(by=SHARDS[mode])
+            settings.leader_election.sharding = opkit.Shards(by=SHARDS[mode])
 
         @opkit.reconcile(*WIDGETS, registry=registry)
-        async def reconcile(name, spec, term):
+        async def reconcile(name, spec, fencing_token):
             self.owners[name] = next(one.name for one in self.group if one.loop is asyncio.get_running_loop())
-            self.terms.append(term)
+            self.fencing_tokens.append(fencing_token)
             await asyncio.sleep(spec.get("seconds", 0))
 
-        self.group = Town(registry, n=0, settings=settings)
+        self.group = ReplicaGroup(registry, n=0, settings=settings)
 
     def join(self):
         # Simulated replicas have no trigger address, but it is a part of the format.
@@ -120,5 +120,5 @@ def record_leases(mode):
         group.advance(30)
         record = {"objects": dump(group, "leases", "widgets"), "owners": dict(replicas.owners)}
         if mode == "single":
-            return record | {"term": max(replicas.terms)}
+            return record | {"term": max(replicas.fencing_tokens)}
         return record | {"leaving": replicas.stop_while_busy()}

@@ -88,7 +88,8 @@ def provide_data(op):
     for body in manifests({}, "provided"):
         if body["metadata"]["name"] in ("password", "volume"):
             op.add(body)
-    converge(op)
+    op.add(*SHOP, spec=SPEC)
+    op.advance(60)  # the runs fail, so the operator never settles
 
 
 def release_data(op):

@@ -3,10 +3,9 @@
 import contextlib
 import time
 
-from opkit.backlog import Entry, from_url
-
 from opkit import Trigger
 from opkit.queue import Request
+from opkit.shared_queue import Entry, from_url
 
 RESOURCE, CONTROLLER = "widgets.example.com", "reconcile"
 
@@ -14,9 +13,9 @@ RESOURCE, CONTROLLER = "widgets.example.com", "reconcile"
 FAR = 8e8
 
 
-def entry(name, due, *triggers, namespace="shop", returns=0, **fields):
+def entry(name, due, *triggers, namespace="shop", expirations=0, **fields):
     request = Request(f"uid-{name}", due, frozenset(triggers), **fields)
-    return Entry(RESOURCE, CONTROLLER, namespace, name, request, returns)
+    return Entry(RESOURCE, CONTROLLER, namespace, name, request, expirations)
 
 
 def entries():
@@ -24,21 +23,24 @@ def entries():
     failed = {"attempt": 3, "retry_due": FAR + 600, "failure": 'no "shop" in the zone'}
     return [
         entry("changed", -FAR + 2000, Trigger.MODIFIED, generation=7),
-        entry("listed", -FAR + 1000, Trigger.ADDED, listed=True, namespace=None),
-        entry("resync", -FAR, Trigger.RESYNC, listed=True),
-        entry("delayed", FAR, *Trigger, afresh=True),
-        entry("retrying", FAR, Trigger.RETRY, **failed, conflicts=2, overtaken=True, returns=1),
+        entry("listed", -FAR + 1000, Trigger.ADDED, low_priority=True, namespace=None),
+        entry("resync", -FAR, Trigger.RESYNC, low_priority=True),
+        entry("delayed", FAR, *Trigger, reset_backoff=True),
+        entry("retrying", FAR, Trigger.RETRY, **failed, conflicts=2, backoff_shortened=True, expirations=1),
         entry("running", -FAR, Trigger.MANUAL),
     ]
 
 
 def describe(entry, now):
-    """Return the stored fields of an entry, with times counted from `now`."""
+    """Return the stored fields of an entry under the fixtures' keys, with times counted from `now`."""
     request = entry.request
-    fields = ("key", "attempt", "generation", "overtaken", "conflicts", "afresh", "listed")
     return {
-        **{name: getattr(entry, name) for name in ("resource", "controller", "namespace", "name", "returns")},
-        **{name: getattr(request, name) for name in fields},
+        **{name: getattr(entry, name) for name in ("resource", "controller", "namespace", "name")},
+        **{name: getattr(request, name) for name in ("key", "attempt", "generation", "conflicts")},
+        "returns": entry.expirations,
+        "overtaken": request.backoff_shortened,
+        "afresh": request.reset_backoff,
+        "listed": request.low_priority,
         "triggers": " ".join(sorted(trigger.name for trigger in request.triggers)),
         "due": now + request.due,
         "retry_due": request.retry_due and now + request.retry_due,
@@ -70,9 +72,9 @@ async def fill(url):
         await queue.identity()
         for name, seconds in (("running", FAR), ("abandoned", -FAR)):
             await queue.put([entry(name, -FAR, Trigger.ADDED)])
-            (hold,) = (await queue.take(RESOURCE, CONTROLLER, 1, holder="old-worker", hold=seconds)).holds
+            (claim,) = (await queue.take(RESOURCE, CONTROLLER, 1, holder="old-worker", hold=seconds)).claims
         await queue.put(entries())
-        return {"entries": await contents(queue), "failures": await failures(queue), "token": hold.token}
+        return {"entries": await contents(queue), "failures": await failures(queue), "token": claim.token}
 
 
 def dump_redis(client):

@@ -1,8 +1,7 @@
-"""Record the public surface and the stored formats of this checkout, as the fixtures of a release."""
+"""Record the data that this checkout stores, and keep what differs from the newest fixtures."""
 
 import argparse
 import asyncio
-import json
 import shutil
 import subprocess
 import tempfile
@@ -10,6 +9,7 @@ from pathlib import Path
 
 import redis
 
+import opkit
 from tests.compat import (
     RELEASES,
     certificates,
@@ -21,22 +21,20 @@ from tests.compat import (
     ownership,
     projects,
     queues,
+    read_json,
     recreated,
     references,
+    releases_with,
     retained,
     run_module,
     shared_cluster,
     state_file,
-    surface,
 )
+from tests.compat.json_files import write_json
 from tests.e2e.prepare import RECIPES
 from tests.e2e.shared_queue.postgres_server import postgres_server
 from tests.e2e.shared_queue.redis_server import redis_server
 from tests.support import ROOT
-
-
-def write_json(path, value):
-    path.write_text(json.dumps(value, indent=1) + "\n")
 
 
 def as_json(produce, *arguments):
@@ -70,8 +68,6 @@ def record_rbac_usage(path, scratch):
 
 # Each function takes the path to write, and an empty directory. It may write further files beside that path.
 FORMATS = {
-    "surface.json": as_json(lambda: surface.snapshot(surface.python_api.read_documents(ROOT))),
-    "state.jsonl": record_state_file,
     "children.json": as_json(objects.record_children),
     "synced.json": as_json(children.record_synced),
     "ownership.json": as_json(ownership.record_ownership),
@@ -83,42 +79,59 @@ FORMATS = {
     "shared-cluster.json": as_json(shared_cluster.record_shared_cluster),
     "selected.json": as_json(finalizers.record_selected),
     "cleanups.json": as_json(finalizers.record_cleanups),
-    "certificates.json": as_json(certificates.record_certificates),
     **{f"leases-{mode}.json": as_json(objects.record_leases, mode) for mode in ("single", *objects.SHARDS)},
+    "generated": projects.record_projects,
+}
+# These change without a change of their format: they have keys, dates, or the rules of the project's template.
+ON_REQUEST = {
+    "state.jsonl": record_state_file,
+    "certificates.json": as_json(certificates.record_certificates),
     "postgres.json": record_postgres,
     "redis.json": record_redis,
     "rbac-usage.json": record_rbac_usage,
-    "generated": projects.record_projects,
 }
 SERVERS = {"postgres.json": RECIPES["postgresql"], "redis.json": RECIPES["redis-server"]}
 
 
+def is_copy(path):
+    """Return whether a JSON file has the same data as the newest fixture of its name."""
+    releases = releases_with(path.name)
+    return bool(releases) and path.suffix == ".json" and read_json(releases[-1] / path.name) == read_json(path)
+
+
 def record(release, files):
-    """Add these files to a release's folder, or none if one of them fails."""
+    """Add those of these files that are new to a release's folder, or none if one of them fails."""
     with tempfile.TemporaryDirectory() as folder:
         for file in files:
             with tempfile.TemporaryDirectory() as scratch:
-                FORMATS[file](Path(folder, file), Path(scratch))
-        release.mkdir(exist_ok=True)
+                (FORMATS | ON_REQUEST)[file](Path(folder, file), Path(scratch))
         for path in sorted(Path(folder).iterdir()):
-            print(shutil.move(path, release))
+            if not (path.name in FORMATS and is_copy(path)):
+                release.mkdir(exist_ok=True)
+                print("added", shutil.move(path, release))
+
+
+def remove_superseded_projects():
+    """Keep only the oldest and the newest generated projects."""
+    for release in releases_with("generated")[1:-1]:
+        shutil.rmtree(release / "generated")
+        print("removed", release / "generated")
 
 
 def main():
     parser = argparse.ArgumentParser(prog="python -m tests.compat.record", description=__doc__)
-    parser.add_argument("name", help="the abbreviated commit hash of the release")
-    name = parser.parse_args().name
-    if not name.isalnum():
-        parser.error(f"{name!r} is not a commit hash; use the output of `git rev-parse --short HEAD`")
-    missing = [file for file in FORMATS if not (RELEASES / name / file).exists()]
-    if not missing:
-        parser.error(f"{name} is already recorded, and the fixtures of a release must not change")
-    if subprocess.run(["git", "diff", "--quiet", name, "--", "opkit"], cwd=ROOT).returncode:
-        parser.error(f"opkit/ differs from {name}; record in a checkout that has the code of that release")
+    parser.add_argument("--changed", nargs="+", default=[], choices=ON_REQUEST, help="also record these files")
+    changed = parser.parse_args().changed
+    release = RELEASES / opkit.__version__
+    if subprocess.run(["git", "diff", "--quiet", "HEAD", "--", "opkit"], cwd=ROOT).returncode:
+        parser.error("opkit/ has uncommitted changes; record the code of the release")
+    if release.exists():
+        parser.error(f"{release.name} is already recorded, and the fixtures of a release must not change")
     for file, recipe in SERVERS.items():
-        if file in missing and not (recipe.installed() or recipe.folder.exists()):
+        if file in changed and not (recipe.installed() or recipe.folder.exists()):
             parser.error(f"{recipe.name} is not prepared: run `python3 tests/e2e/prepare.py {recipe.name}`")
-    record(RELEASES / name, missing)
+    record(release, [*FORMATS, *dict.fromkeys(changed)])
+    remove_superseded_projects()
 
 
 if __name__ == "__main__":

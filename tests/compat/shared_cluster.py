@@ -1,4 +1,4 @@
-"""Produce what the "0.4" defaults store, and the marks that protect one team's objects from another's."""
+"""Produce the marks that protect one team's objects from another's, and a queue entry with an edit history."""
 
 import opkit
 from opkit._sharedqueue.backends.encoding import to_text
@@ -13,7 +13,6 @@ EDITED_ENTRY = entry("edited", 30, opkit.Trigger.RETRY, edit_delay=5, failed_at=
 def applying_operator():
     """Return an operator that applies a child, and protects the Secret in `spec.secret`."""
     registry = opkit.Registry()
-    opkit.use_defaults("0.4", registry=registry)
 
     @opkit.references("secrets", of=WIDGETS, protect=True, registry=registry)
     def credentials(spec):
@@ -36,7 +35,7 @@ def record_applied():
 
 def record_import(is_confirmed):
     service = Service({"imported": "no token"})
-    with FakeEventInjector(bucket_operator(service, defaults="0.4"), seed=RECORDING_SEED) as op:
+    with FakeEventInjector(bucket_operator(service), seed=RECORDING_SEED) as op:
         shop = op.add(*SHOP, spec={"field": "id"}, status={"id": "imported"})
         if is_confirmed:
             op.modify(SHOP, {"metadata": {"annotations": {"opkit/owns-id": shop.uid}}})

@@ -25,7 +25,8 @@ MANIFESTS = yaml.safe_load(Path(__file__).with_name("manifests.yaml").read_bytes
 def serving(state):
     """Run the server on a state file, and yield a client."""
     with tempfile.TemporaryDirectory() as folder:
-        command = [sys.executable, "-m", "opkit", "apiserver", "--port=0", f"--data={state}", "--kubeconfig=config"]
+        options = ["--port=0", f"--data={state}", "--write-kubeconfig=config"]
+        command = [sys.executable, "-m", "opkit", "apiserver", *options]
         with subprocess.Popen(command, cwd=folder, env=ENVIRONMENT, stdout=subprocess.PIPE) as process:
             try:
                 assert process.stdout.readline(), "the server did not start"

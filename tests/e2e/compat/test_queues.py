@@ -3,14 +3,12 @@
 import asyncio
 
 import pytest
-from opkit.backlog import End
 
-from tests.compat import each_release, read_json
+from opkit.shared_queue import Completion
+from tests.compat import each_release_with, read_json
 from tests.compat.queues import CONTROLLER, RESOURCE, contents, entries, failures, fill, opened
 from tests.e2e.shared_queue.postgres_server import postgres_server
 from tests.e2e.shared_queue.redis_server import redis_server
-
-pytestmark = each_release
 
 
 async def check(url, stored):
@@ -18,10 +16,10 @@ async def check(url, stored):
 
         async def drain():
             names = []
-            while holds := (await queue.take(RESOURCE, CONTROLLER, 1, holder="new-worker", hold=60)).holds:
-                assert holds[0].token > stored["token"]
-                assert not await queue.done([End(holds[0])])
-                names.append(holds[0].entry.name)
+            while claims := (await queue.take(RESOURCE, CONTROLLER, 1, holder="new-worker", hold=60)).claims:
+                assert claims[0].token > stored["token"]
+                assert not await queue.done([Completion(claims[0])])
+                names.append(claims[0].entry.name)
             return names
 
         assert await queue.identity()
@@ -38,12 +36,14 @@ async def check(url, stored):
         assert left == ["delayed", "retrying", "running", "running"]
 
 
+@each_release_with("postgres.json")
 def test_released_postgres_queue_can_be_used(release):
     with postgres_server() as server:
         server.execute((release / "postgres.sql").read_text())
         asyncio.run(check(server.url(), read_json(release / "postgres.json")))
 
 
+@each_release_with("redis.json")
 def test_released_redis_queue_can_be_used(release, tmp_path):
     stored = read_json(release / "redis.json")
     with redis_server(tmp_path) as server:
@@ -52,6 +52,7 @@ def test_released_redis_queue_can_be_used(release, tmp_path):
         asyncio.run(check(server.url, stored))
 
 
+@each_release_with("redis.json")
 def test_new_redis_queue_has_the_format_key_that_old_workers_check(release, tmp_path):
     stored = read_json(release / "redis.json")
     # A release without the key has format 1.

@@ -18,7 +18,7 @@ from .installation import SAMPLES, Site, generate
 from .service_proxy import ROUTING
 from .test_helm_rendering import by_name, generated, without_helms_marks
 
-RELEASED = ROOT / "tests/compat/releases/3be14448/generated/webhooks"
+RELEASED = ROOT / "tests/compat/releases/0.2.0/generated/webhooks"
 SHOP = json.dumps({"apiVersion": "example.com/v1", "kind": "Shop", "metadata": {"name": "first"}, "spec": {}})
 
 USERS_POLICY = """{{- if .Values.networkPolicy.enabled }}
@@ -65,10 +65,11 @@ def test_values_mean_the_same_as_options(chart, options, values):
 
 
 @pytest.mark.parametrize("template", [None, "network-policy.yaml", "mine.yaml"])
-def test_a_chart_from_a_release_renders_no_new_object(tmp_path, template):
+def test_a_chart_from_a_release_renders_no_new_role_or_policy(tmp_path, template):
     project = shutil.copytree(RELEASED, tmp_path / "webhooks")
     chart = project / "chart"
     expected = set(by_name(helm("template", chart)))
+    expected.add(("PodDisruptionBudget", "default", "release-name-shopoperator-operator"))  # 0.2.0 had none
     with (chart / "values.yaml").open("a") as values:
         values.write("networkPolicy: {enabled: true, metricsFrom: {team: a}}\n" if template else "# edited\n")
     if template:

@@ -1,12 +1,10 @@
 """
-Check the stored formats of `external`, `protect` and `cross_namespace`, and handlers that are older than `external`.
+Check the stored formats of `external`, `protect` and `cross_namespace`.
 
 The formats are spelled out here, so that a change of the code can't change the expected values too.
 """
 
-import copy
 import hashlib
-import json
 import uuid
 
 import pytest
@@ -46,10 +44,11 @@ def test_the_intent_and_the_token_of_a_replacement_keep_their_format(event_injec
     body = op.get(app)
     token = str(uuid.uuid5(uuid.NAMESPACE_URL, f"opkit-1:{body.uid}/id"))
     digest = hashlib.sha256(f'"{token}"'.encode()).hexdigest()[:16]
+    shared = hashlib.sha256(b'"old"').hexdigest()[:16]  # the ID without a record may be another object's
     crd = op.get("customresourcedefinitions", "apps.example.com").uid
     uid, _, _, rest = body.annotations["opkit/external-id"].split(" ", 3)
     assert (uid, body.status["id"]) == (body.uid, token)
-    assert rest == f"phase=created object=default/a crd={crd} digest={digest} serial=1 grace=90.000"
+    assert rest == f"phase=created object=default/a crd={crd} digest={digest} shared={shared} serial=1 grace=90.000"
 
 
 def test_finalizers_and_marks_keep_their_names(event_injector, registry):
@@ -71,33 +70,3 @@ def test_finalizers_and_marks_keep_their_names(event_injector, registry):
     assert child.labels == {"opkit/group": "reconcile", "opkit/owner": uid}
     assert child.annotations["opkit/origin"] == f"My Operator:other/s:App/default/a:{uid}"
     assert (anchor.name, anchor.labels) == (f"my-operator-anchor-{uid}", {"opkit/anchor": "true"})
-
-
-def describe(body):
-    return json.loads(json.dumps(copy.deepcopy(body)))["spec"]["n"] + body.spec["n"]
-
-
-def passed_on(external, patch):
-    patch.status["n"] = describe(external)
-
-
-def annotated(external: opkit.Body, patch):
-    patch.status["n"] = describe(external)
-
-
-def with_default(body, patch, external=2, **_):
-    patch.status["n"] = external
-
-
-@pytest.mark.parametrize("handler", [passed_on, annotated, with_default])
-def test_a_parameter_named_external_keeps_its_meaning(event_injector, registry, handler):
-    deleted = []
-    opkit.reconcile(*APPS, registry=registry)(handler)
-    opkit.delete(*APPS, registry=registry)(lambda external: deleted.append(external.name))
-    op = event_injector(registry)
-    app = op.add("apps", "a", spec={"n": 1})
-    op.drain()
-    assert op.get(app).status == {"n": 2}
-    op.delete(app)
-    op.drain()
-    assert deleted == ["a"]

@@ -16,16 +16,11 @@ def stored(release):
     return read_json(release / "external.json")
 
 
-@pytest.fixture(params=[None, "0.4"])
-def defaults(request):
-    return request.param
-
-
 @pytest.fixture
-def upgrade(stored, event_injector, defaults):
+def upgrade(stored, event_injector):
     def upgrade(state, **options):
         service = Service(**stored[state]["service"])
-        op = event_injector(bucket_operator(service, defaults=defaults, **options))
+        op = event_injector(bucket_operator(service, **options))
         restore(op, stored[state]["objects"])
         return op, service
 
@@ -38,9 +33,9 @@ def bucket_of(op):
 
 
 @pytest.mark.parametrize("state", EXISTING)
-def test_an_existing_resource_is_kept_until_its_object_is_deleted(upgrade, stored, state, defaults):
+def test_an_existing_resource_is_kept_until_its_object_is_deleted(upgrade, stored, state, release):
     op, service = upgrade(state)
-    if defaults and not op.get(*SHOP).annotations:  # 0.2.0 did not record an import
+    if (release.name, state) == ("0.2.0", "imported"):  # an import without a record must be confirmed
         op.modify(SHOP, {"metadata": {"annotations": {"opkit/owns-id": op.get(*SHOP).uid}}})
     op.settle()
     assert service.buckets == stored[state]["service"]["buckets"]
@@ -48,6 +43,16 @@ def test_an_existing_resource_is_kept_until_its_object_is_deleted(upgrade, store
     op.delete(SHOP)
     op.settle()
     assert service.buckets == {}
+
+
+def test_an_import_is_deleted_with_its_object_only_if_it_has_a_record(upgrade, release):
+    op, service = upgrade("imported")
+    op.settle()
+    assert list(service.buckets) == [bucket_of(op)] == ["imported"]
+    op.delete(SHOP)
+    op.settle()
+    assert not op.exists(*SHOP)
+    assert list(service.buckets) == (["imported"] if release.name == "0.2.0" else [])
 
 
 @pytest.mark.parametrize("state", ["rejected", "forgotten"])

@@ -7,13 +7,12 @@ import shutil
 import pytest
 import yaml
 
-from tests.compat import each_release, read_json, run_module
+from tests.compat import each_release_with, read_json, run_module
 from tests.compat.state_file import CORE, DEPLOYMENT, MANIFESTS, WIDGETS, apply, serving
 from tests.support.client import eventually
 
-pytestmark = each_release
 
-
+@each_release_with("state.jsonl")
 def test_the_state_file_opens_whole_and_its_objects_can_be_changed(release, tmp_path):
     stored = read_json(release / "state-objects.json")
     with serving(shutil.copy(release / "state.jsonl", tmp_path)) as api:
@@ -38,6 +37,7 @@ def test_the_state_file_opens_whole_and_its_objects_can_be_changed(release, tmp_
         eventually(lambda: not api.get(WIDGETS).ok(200)["items"])
 
 
+@each_release_with("state.jsonl")
 @pytest.mark.full(keep=1)
 def test_objects_keep_their_storage_version_when_the_state_file_is_saved_again(release, tmp_path):
     def annotations(path):
@@ -50,7 +50,7 @@ def test_objects_keep_their_storage_version_when_the_state_file_is_saved_again(r
     assert annotations(tmp_path / "state.jsonl") == annotations(release / "state.jsonl")
 
 
-@pytest.mark.full(keep=1)
+@each_release_with("rbac-usage.json")
 def test_the_rbac_usage_file_gives_the_same_rules(release):
     def rules(text):
         return [body["rules"] for body in yaml.safe_load_all(text) if body["kind"] == "ClusterRole"]

@@ -5,10 +5,10 @@ import json
 
 import pytest
 
-from tests.compat import each_release, read_json
+from tests.compat import each_release_with, read_json, releases_with
 from tests.compat.objects import SHARDS, Replicas, restore
 
-pytestmark = each_release
+SHARDED = [(mode, release) for mode in SHARDS for release in releases_with(f"leases-{mode}.json")]
 
 
 def renew(group, name, seconds):
@@ -38,6 +38,7 @@ def stable(annotations):
     return result
 
 
+@each_release_with("leases-single.json")
 def test_the_old_leader_is_respected_and_then_replaced(release):
     stored, replicas = read_json(release / "leases-single.json"), Replicas("single")
     (old,) = stored["objects"]["leases"]
@@ -49,7 +50,7 @@ def test_the_old_leader_is_respected_and_then_replaced(release):
 
         group.settle()
         assert replicas.owners == {"widget-0": "pod-0"}
-        assert min(replicas.terms) > stored["term"]
+        assert min(replicas.fencing_tokens) > stored["term"]
         (new,) = group.list("leases")
         assert new.spec["leaseTransitions"] == old["spec"]["leaseTransitions"] + 1
         assert new.spec["holderIdentity"].startswith("pod-0_")
@@ -57,9 +58,10 @@ def test_the_old_leader_is_respected_and_then_replaced(release):
             assert new.metadata["annotations"][key] == value.replace("pod-1", "pod-0")
 
 
-@pytest.fixture(params=SHARDS)
-def sharded(request, release):
-    stored, replicas = read_json(release / f"leases-{request.param}.json"), Replicas(request.param)
+@pytest.fixture(params=SHARDED, ids=lambda case: f"{case[0]}-{case[1].name}")
+def sharded(request):
+    mode, release = request.param
+    stored, replicas = read_json(release / f"leases-{mode}.json"), Replicas(mode)
     with replicas.group as group:
         restore(group, stored["objects"])
         replicas.join()

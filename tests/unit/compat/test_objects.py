@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.compat import each_release, read_json
+from tests.compat import each_release_with, read_json
 from tests.compat.objects import dump, parent_operator, restore
 
-pytestmark = each_release
+pytestmark = each_release_with("children.json")
 
 SHOP = ("widgets", "shop")
 

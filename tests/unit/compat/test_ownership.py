@@ -5,6 +5,7 @@ import contextlib
 
 import pytest
 
+import opkit
 from tests.compat import each_release_with, read_json
 from tests.compat.objects import restore
 from tests.compat.ownership import CHILDREN, IDENTITIES, SHOP, SPEC, STATES, Installation
@@ -96,10 +97,21 @@ def test_children_and_the_anchor_are_deleted_with_their_owner(upgrade, identity)
     assert not op.list("controllerrevisions")
 
 
-@pytest.mark.parametrize("state", ["provided", "released"])
 @pytest.mark.parametrize("remove", [drop_children, delete_owner])
-def test_data_that_a_user_has_provided_or_released_is_kept(upgrade, state, remove):
-    op = upgrade(state)
+def test_a_secret_that_a_user_has_provided_fails_the_runs_and_is_kept(upgrade, remove):
+    op = upgrade("provided")
+    stored = contents(op)
+    op.advance(60)
+    assert all(isinstance(call.error, opkit.AlreadyOwned) for call in op.calls())
+    assert "Secret default/password" in str(op.calls()[-1].error)
+    assert contents(op) == stored
+    remove(op)
+    assert contents(op) == {name: stored[name] for name in ("password", "volume")}
+
+
+@pytest.mark.parametrize("remove", [drop_children, delete_owner])
+def test_data_that_a_user_has_released_is_kept(upgrade, remove):
+    op = upgrade("released")
     stored = contents(op)
     op.settle()
     remove(op)
@@ -123,11 +135,13 @@ def test_a_deletion_in_progress_keeps_its_propagation_policy(upgrade, state, kep
     assert set(op.children()) == kept
 
 
-def test_a_recreated_owner_adopts_its_orphans(upgrade):
+def test_a_recreated_owner_adopts_its_orphans(upgrade, release):
     op = upgrade("orphaned")
     stored = contents(op)
     op.add(*SHOP, spec=SPEC)
     op.settle()
     assert contents(op) == stored
     delete_owner(op)
-    assert not op.children()
+    # 0.2.0 did not record the owner of these children, so nothing proves that they are the new owner's.
+    unclaimed = {"applied", "workload"} if release.name == "0.2.0" else set()
+    assert contents(op) == {name: stored[name] for name in unclaimed}

@@ -19,7 +19,7 @@ def stored(release):
 @pytest.mark.parametrize(("state", "remaining"), [("confirmed import", []), ("unconfirmed import", ["imported"])])
 def test_only_a_confirmed_import_is_deleted_with_its_object(stored, event_injector, state, remaining):
     service = Service({"imported": "no token"})
-    op = event_injector(bucket_operator(service, defaults="0.4"))
+    op = event_injector(bucket_operator(service))
     restore(op, stored[state])
     op.settle()
     op.delete(SHOP)
