@@ -56,7 +56,9 @@ def bucket_operator(service, can_find=True):
 def record_state(fault=None, field="id", is_imported=False, is_forgotten=False, is_deleted=False):
     service = Service({"imported": "no token"} if is_imported else {}, fault=fault)
     with FakeEventInjector(bucket_operator(service), seed=RECORDING_SEED) as op:
-        op.add(*SHOP, spec={"field": field}, status={field: "imported"} if is_imported else None)
+        shop = op.add(*SHOP, spec={"field": field}, status={field: "imported"} if is_imported else None)
+        if is_imported:
+            op.modify(SHOP, {"metadata": {"annotations": {f"opkit/owns-{field}": shop.uid}}})
         op.drain()
         if is_forgotten:
             op.advance(600)

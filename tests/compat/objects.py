@@ -19,6 +19,12 @@ def dump(cluster, *resources):
     return {name: json.loads(json.dumps(cluster.list(name), default=dict)) for name in resources}
 
 
+def without_annotations(objects):
+    """Return dumped objects without their annotations, and without the metadata that writing one changes."""
+    ignored = dict.fromkeys(("annotations", "managedFields", "resourceVersion"))
+    return [{**body, "metadata": body["metadata"] | ignored} for body in objects]
+
+
 def restore(cluster, stored):
     """Load dumped objects with their UIDs, resource versions and managed fields."""
     for plural, bodies in stored.items():

@@ -4,7 +4,7 @@ import pytest
 
 from tests.compat import each_release_with, read_json
 from tests.compat.children import GROUPS, RESOURCES, syncing_operator
-from tests.compat.objects import dump, restore
+from tests.compat.objects import dump, restore, without_annotations
 
 pytestmark = each_release_with("synced.json")
 
@@ -21,11 +21,6 @@ def op(stored, event_injector):
     op = event_injector(syncing_operator("second"))
     restore(op, stored)
     return op
-
-
-def without_annotations(objects):
-    ignored = dict.fromkeys(("annotations", "managedFields", "resourceVersion"))
-    return [{**body, "metadata": body["metadata"] | ignored} for body in objects]
 
 
 def test_an_upgrade_only_annotates_each_child_once(op, stored):

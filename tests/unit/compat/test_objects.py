@@ -3,7 +3,7 @@
 import pytest
 
 from tests.compat import each_release_with, read_json
-from tests.compat.objects import dump, parent_operator, restore
+from tests.compat.objects import dump, parent_operator, restore, without_annotations
 
 pytestmark = each_release_with("children.json")
 
@@ -17,10 +17,22 @@ def op(release, event_injector):
     return op
 
 
-def test_an_upgrade_rewrites_nothing(op, release):
+def test_an_upgrade_only_adds_the_origin_to_the_owned_child_once(op, release):
+    stored = read_json(release / "children.json")
+    child, copy = stored["configmaps"]
     op.settle()
     assert [call.outcome for call in op.calls()] == ["success", "success"]
-    assert dump(op, "widgets", "configmaps") == read_json(release / "children.json")
+    upgraded = dump(op, "widgets", "configmaps")
+    new_child, new_copy = upgraded["configmaps"]
+    assert (upgraded["widgets"], new_copy) == (stored["widgets"], copy)
+    assert without_annotations([new_child]) == without_annotations([child])
+    assert new_child["metadata"]["annotations"] == {
+        "opkit/origin": f"opkit:default/shop:Widget/shop:{op.get(*SHOP).uid}",
+        "opkit/owner-kind": "Widget.example.com",
+    }
+    op.restart()
+    op.settle()
+    assert dump(op, "widgets", "configmaps") == upgraded
 
 
 def test_applied_fields_can_be_changed_and_dropped(op):

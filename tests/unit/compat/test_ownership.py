@@ -52,15 +52,12 @@ def test_an_upgrade_keeps_the_children_and_writes_each_at_most_once(upgrade, ide
 
 
 @each_identity
-def test_an_upgrade_rewrites_no_child_that_has_an_owner_reference_and_a_field_record(upgrade, identity):
+def test_an_upgrade_rewrites_only_the_children_that_lack_their_owners_kind(upgrade, identity):
     op = upgrade(identity)
-    ordinary = {
-        name: child.metadata["resourceVersion"]
-        for name, child in op.children().items()
-        if child.metadata.get("ownerReferences") and any(key.startswith("opkit/fields-") for key in child.annotations)
-    }
+    lacking = {name for name, child in op.children().items() if "opkit/owner-kind" not in child.annotations}
     op.settle()
-    assert {name: op.children()[name].metadata["resourceVersion"] for name in ordinary} == ordinary
+    assert {write.name for write in op.writes()} == lacking
+    assert {child.annotations.get("opkit/owner-kind") for child in op.children().values()} == {"Widget.example.com"}
 
 
 @each_identity
