@@ -7,6 +7,7 @@ import pytest
 
 from tests.compat import each_release_with, read_json, releases_with
 from tests.compat.objects import SHARDS, Replicas, restore
+from tests.compat.readiness import record_readiness, replica_group
 
 SHARDED = [(mode, release) for mode in SHARDS for release in releases_with(f"leases-{mode}.json")]
 
@@ -56,6 +57,24 @@ def test_the_old_leader_is_respected_and_then_replaced(release):
         assert new.spec["holderIdentity"].startswith("pod-0_")
         for key, value in old["metadata"]["annotations"].items():
             assert new.metadata["annotations"][key] == value.replace("pod-1", "pod-0")
+
+
+@each_release_with("lease-readiness.json")
+def test_an_unready_old_leader_is_asked_for_the_lease(release):
+    with replica_group() as group:
+        restore(group, read_json(release / "lease-readiness.json")["unready"])
+        group.join().stop()  # pod-0 is the old leader
+        standby = group.join()
+        renew(group, "shop", 10)
+        assert not standby.is_leader
+        assert group.get("leases", "shop").annotations["opkit/successor"].startswith("pod-1_")
+
+
+@each_release_with("lease-readiness.json")
+@pytest.mark.parametrize("state", ["unready", "asked"])
+def test_readiness_is_written_as_the_old_replica_expects(release, state):
+    (old,), (new,) = read_json(release / "lease-readiness.json")[state]["leases"], record_readiness()[state]["leases"]
+    assert new["metadata"]["annotations"] == old["metadata"]["annotations"]
 
 
 @pytest.fixture(params=SHARDED, ids=lambda case: f"{case[0]}-{case[1].name}")
