@@ -43,6 +43,8 @@ class ChildOptions(NamedTuple):
     is_cross_namespace: bool = False
     controls: bool = True
     """Whether the owner is to be the controlling one."""
+    adds_origin: bool = True
+    """Whether `cluster.apply` adds `opkit/origin` to a child that needs no other change of its ownership."""
 
     @property
     def needs_marks_to_adopt(self) -> bool:
@@ -146,15 +148,16 @@ def is_origin_evidence(marks: Marks, action: WriteAction) -> bool:
     return action is WriteAction.RELEASE and marks.keep is None and marks.is_origin_reverted
 
 
-def needs_origin(marks: Marks, action: WriteAction) -> bool:
+def needs_origin(marks: Marks, action: WriteAction, options: ChildOptions) -> bool:
     """Return whether `cluster.apply` writes `opkit/origin` to an existing child."""
     if action is WriteAction.USE or is_origin_evidence(marks, action):
         return False
     if marks.group is not None:  # `sync` maintains the annotation, but an apply under its field manager would remove it
         return marks.is_origin_applied
+    if action is not WriteAction.OWN or marks.synced_for is not Relation.NONE:
+        return True
     # Two operators that apply to one child would replace each other's origin in every run.
-    is_other_operators = marks.provenance is not None and marks.synced_for is Relation.NONE
-    return not (action is WriteAction.OWN and is_other_operators)
+    return options.adds_origin and marks.provenance is None
 
 
 class PruneAction(enum.Enum):

@@ -96,7 +96,7 @@ class Ownership:
         if not self.may_record_origin or not isinstance(given := manifest["metadata"].get("annotations") or {}, dict):
             return manifest
         annotations = {key: value for key, value in given.items() if key not in ORIGIN_KEYS}
-        if stored is None or needs_origin(stored, action):
+        if stored is None or needs_origin(stored, action, self.options):
             uid = "" if action is WriteAction.RELEASE else self.reference["uid"]
             annotations[PROVENANCE_ANNOTATION] = self.origin_of(manifest, uid)
             annotations[OWNER_KIND_ANNOTATION] = qualified_kind(self.owner)

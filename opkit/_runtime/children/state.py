@@ -47,6 +47,8 @@ class ChildrenState:
     """By API version and kind: the resource that `sync` has last discovered."""
     synced: dict[int, None] = dataclasses.field(default_factory=bounded)
     """The hashed UIDs of the children that this process has listed, and that another operator may list too."""
+    given_origin: dict[str, None] = dataclasses.field(default_factory=bounded)
+    """The UIDs of the existing children to which `cluster.apply` has added `opkit/origin`."""
     relabeled: dict[str, dict[str, Relabeled]] = dataclasses.field(default_factory=bounded)
     """By the UIDs of owner and child: the children that are deleted unless another operator claims them."""
     postponed: dict[tuple[str, str], int] = dataclasses.field(default_factory=bounded)
@@ -60,6 +62,7 @@ class ChildrenState:
         self.applies.forget(name_key(resource, raw["metadata"]), uid)
         self.reports.forget(uid)
         self.synced.pop(hash(uid), None)
+        self.given_origin.pop(uid, None)
         for key in [key for key in self.postponed if uid in key]:
             del self.postponed[key]
         if is_deleted or is_deleting(raw):  # the finalizers of an unselected object still need these

@@ -241,8 +241,8 @@ def test_a_mistaken_adopt_argument_is_reported(event_injector, registry, adopt, 
 
 def add_without_origin(op, method):
     """Add an App with a child that has only its owner reference, and that the operator has applied."""
-    app = op.get(op.add("apps", "a", spec={}))
-    reference = {"apiVersion": app["apiVersion"], "kind": "App", "name": "a", "uid": app.uid}
+    app = op.add("apps", "a", spec={})
+    reference = {"apiVersion": "example.com/v1", "kind": "App", "name": "a", "uid": app.uid}
     owners = [{**reference, "controller": True, "blockOwnerDeletion": True}]
     op.add(*CHILD, metadata={"ownerReferences": owners}, data={"color": "blue"})
     fields = {"f:data": {"f:color": {}}, "f:metadata": {"f:ownerReferences": {f'k:{{"uid":"{app.uid}"}}': {}}}}
@@ -280,6 +280,20 @@ def test_the_origin_is_added_only_once(start, method):
     op.settle()
     assert before.annotations["opkit/origin"] == f"opkit:default/web:App/a:{app.uid}"
     assert op.get(CHILD) == before
+
+
+@each_apply
+def test_a_client_that_removes_the_origin_causes_no_loop(start, method):
+    op = start(method)
+    app = add_app(op)
+    has_origin = []
+    for _ in range(3):
+        op.modify(CHILD, {"metadata": {"annotations": None}})
+        rerun(op, app)
+        has_origin.append("opkit/origin" in op.get(CHILD).annotations)
+    # A write to an unwatched kind triggers no run, so it can't cause a loop.
+    assert has_origin == ([True] * 3 if "unwatched" in method else [True, False, False])
+    assert owner_of(op.get(CHILD)) == app.uid
 
 
 @each_apply
