@@ -124,6 +124,16 @@ class HandlerCalls:
             return Report(Outcome.SKIPPED, why=f"filtered out by {result.by}", filtered_by=result.by)
         return self.failed_condition(ConditionError(f"when={result.by}", error), raw, request)
 
+    def would_call_on_invalid(self, raw: Raw, request: Request) -> bool:
+        """Return whether a run would call `on_invalid` instead of the reconcile handler."""
+        if self._plan.on_invalid is None:
+            return False
+        try:
+            typed_values(self._plan.reconcile, self._make_run(self._visible(raw), request))
+        except InvalidObject:
+            return True
+        return False
+
     def failed_condition(self, failure: ConditionError, raw: Raw, request: Request) -> Report:
         """Return the report of a run that calls no handler, because a `when=` condition has raised an exception."""
         why = f"{failure.condition} raised {describe_failure(failure.error, raw)}; the handler was not called"

@@ -113,6 +113,8 @@ class Reconciler:
         except ObjectGone:
             return skipped("the object was deleted before its finalizer was attached")
         except ConditionError as failure:
+            if self._calls.would_call_on_invalid(raw, request):
+                return raw  # otherwise the status would keep saying that the object is valid
             return self._calls.failed_condition(failure, raw, request)
         except ApiError as error:
             return failed_request(f"attaching {', '.join(self._finalizers.missing(raw, filters.may_require))}", error)

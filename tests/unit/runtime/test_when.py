@@ -481,4 +481,6 @@ def test_kopfs_finalizer_causes_no_cleanup_while_the_condition_raises(by_policy,
     by_policy.modify(web, {"metadata": {"labels": {"policy": policy}}})
     by_policy.advance(1000)
     assert bool(by_policy.calls("drop")) == is_dropped
-    assert by_policy.metric("opkit_objects_failing") == 0
+    caplog.clear()
+    by_policy.advance(3600)
+    assert "raised KeyError" not in caplog.text

@@ -216,3 +216,22 @@ def test_a_field_with_the_name_of_a_dict_method_is_the_field(registry, event_inj
     op.add("carts", "full", spec={"items": ["book"]})
     op.drain()
     assert [call.name for call in op.calls()] == ["full"]
+
+
+@pytest.mark.rule("8.15")
+def test_a_finalizers_filter_does_not_keep_on_invalid_from_reporting(registry, event_injector):
+    async def reconcile(spec: WidgetSpec, patch):
+        patch.status["valid"] = True
+
+    async def report(patch):
+        patch.status["valid"] = False
+
+    opkit.reconcile(Widget, on_invalid=report, registry=registry)(reconcile)
+    opkit.finalizer(Widget, name="example.com/a", when=is_large, registry=registry)(nothing)
+    op = event_injector(registry)
+    widget = op.add(WIDGETS, "a", spec={"size": 1})
+    op.drain()
+    op.modify(widget, {"spec": {"size": "typo"}})
+    op.drain()
+    assert op.get(widget).status == {"valid": False}
+    assert "finalizers" not in op.get(widget).metadata
