@@ -1,35 +1,21 @@
 """Test the names that `opkit` exports, and the cost of importing it."""
 
-import __future__
-
-import importlib
 import inspect
 import subprocess
 import sys
-import typing
 
 import pytest
 
 import opkit
-from opkit._aliases.names import EXPORTS
 
 
 def test_public_names_match_dunder_all():
     names = {name for name, value in vars(opkit).items() if not name.startswith("_") and not inspect.ismodule(value)}
-    assert names | {"filter", "schema", *opkit._ON_DEMAND, *EXPORTS["opkit"]} == set(opkit.__all__)
+    assert names | {"filter", "schema", *opkit._ON_DEMAND} == set(opkit.__all__)
 
 
 def test_dir_includes_lazily_imported_names():
     assert set(opkit.__all__) <= set(dir(opkit))
-
-
-@pytest.mark.parametrize(
-    ("name", "value"),
-    {"Any": typing.Any, "TYPE_CHECKING": False, "annotations": __future__.annotations, "importlib": importlib}.items(),
-)
-def test_a_former_import_is_not_offered_but_can_be_imported(name, value):
-    assert name not in dir(opkit)
-    assert getattr(opkit, name) is value
 
 
 def test_unknown_name_raises_attribute_error():
