@@ -200,7 +200,7 @@ class Steps:
         action = _decide_or_retry(evidence, self._reports)
         if action is DeleteAction.DELETE or (action is DeleteAction.DELETE_IF_FOUND and await self._is_found(value)):
             if not self._was_checked:
-                await self._in_loop(self._reports.deleting, self._executor.body, evidence)
+                await self._in_loop(self._reports.deleting, evidence)
             return value
         # `without_foreign_ids` has reported an ID that the handler's body lacks.
         if stored_id(as_known(self._caller.subject.body, self._caller.own_writes), self._field) is not None:

@@ -63,7 +63,7 @@ MERGED: dict[str, tuple[dict[str, Any], dict[str, Any]]] = {
         {"triggers": {Trigger.RESYNC}, "low_priority": True, "due": HOUR},
         {},
     ),
-    "a merged queue item keeps its count of worker timeouts": ({"returns": 3, "due": HOUR}, {"returns": 1}),
+    "a merged queue item keeps its count of worker timeouts": ({"expirations": 3, "due": HOUR}, {"expirations": 1}),
     "a merged queue item gets the newer object name": ({"name": "before"}, {"name": "after", "namespace": None}),
 }
 
@@ -77,12 +77,12 @@ def entry(
     controller: str = WEB,
     namespace: str | None = "default",
     name: str | None = None,
-    returns: int = 0,
+    expirations: int = 0,
     **request: Any,
 ) -> Entry:
     """Build a shared-queue item. Further keyword arguments go to its reconcile `Request`."""
     wanted = Request(uid, due, frozenset(triggers), **request)
-    return Entry(resource, controller, namespace, f"name-of-{uid}" if name is None else name, wanted, returns)
+    return Entry(resource, controller, namespace, f"name-of-{uid}" if name is None else name, wanted, expirations)
 
 
 class BackendSuite:
@@ -153,7 +153,7 @@ def _comparable_fields(entry: Entry) -> dict[str, Any]:
     request = entry.request
     names = ("triggers", "attempt", "generation", "backoff_shortened", "conflicts", "reset_backoff", "low_priority")
     facts = {name: getattr(request, name) for name in names}
-    return {**facts, "place": entry.key, "name": (entry.namespace, entry.name), "returns": entry.expirations}
+    return {**facts, "key": entry.key, "name": (entry.namespace, entry.name), "expirations": entry.expirations}
 
 
 def check_same(found: Entry, expected: Entry, since: float) -> None:
@@ -549,8 +549,8 @@ class QueueBackendConformance(HoldConformance, HistoryConformance):
         first.
         """
         resync = {Trigger.RESYNC}
-        await one.put([entry("f", -50, triggers=resync), entry("d", -40, listed=True), entry("b", -20)])
-        await one.put([entry("e", -30, listed=True), entry("a", -30), entry("g", -5, triggers=resync)])
+        await one.put([entry("f", -50, triggers=resync), entry("d", -40, low_priority=True), entry("b", -20)])
+        await one.put([entry("e", -30, low_priority=True), entry("a", -30), entry("g", -5, triggers=resync)])
         await one.put([entry("c", -10), entry("h", HOUR)])
         assert [uids_of(await take(client, 3)) for client in (other, one, other)] == [list("abc"), list("def"), ["g"]]
 
@@ -568,8 +568,8 @@ class QueueBackendConformance(HoldConformance, HistoryConformance):
             return uids_of(taken.claims), taken.next_in
 
         await one.put([entry("a", -30), entry("b", -20), entry("c", -10), entry("later", LONG)])
-        await one.put([entry("x", -50, listed=True), entry("y", -40, triggers={Trigger.RESYNC})])
-        await one.put([entry("z", -35, listed=True), entry("last", -5, listed=True)])
+        await one.put([entry("x", -50, low_priority=True), entry("y", -40, triggers={Trigger.RESYNC})])
+        await one.put([entry("z", -35, low_priority=True), entry("last", -5, low_priority=True)])
         assert (await split(1, 2))[0] == ["a", "x", "y"]
         assert (await split(0, 1))[0] == ["z"]
         uids, next_in = await split(5, 0)
@@ -667,7 +667,7 @@ class QueueBackendConformance(HoldConformance, HistoryConformance):
         Check that `waiting` filters and sorts the queue's items, in-progress ones first, and that `counts` is correct.
         """
         elsewhere = "others.example.com"
-        await one.put([entry("a"), entry("b", HOUR), entry("c", -5.0, listed=True), entry("d", LONG)])
+        await one.put([entry("a"), entry("b", HOUR), entry("c", -5.0, low_priority=True), entry("d", LONG)])
         await one.put([entry("b", -9.0, controller=AUDIT), entry("b", 1 + LONG, resource=elsewhere)])
         (hold,) = await take(one, 1)
         await one.put([entry("a", 2 * LONG)])
