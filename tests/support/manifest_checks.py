@@ -201,18 +201,6 @@ class NoneChecks:
         assert container(scene.write(child, verb))["image"] == "app:2"
         assert verb == "replace" or scene.is_skipped(child)
 
-    def test_removing_a_key_that_a_release_stored_as_empty_is_logged_once(self, scene, caplog):
-        child = deployment()
-        pod = child["spec"]["template"]["spec"]
-        pod["nodeSelector"] = {"os": "linux", "gpu": None, "zone": "a"}
-        scene.write_with_nulls(child)
-        pod["nodeSelector"]["zone"] = None
-        assert scene.write(child)["spec"]["template"]["spec"]["nodeSelector"] == {"os": "linux"}
-        container(child)["image"] = "app:2"
-        scene.write(child)
-        (message,) = [message for message in caplog.messages if "empty value" in message]
-        assert "at .spec.template.spec.nodeSelector.gpu, because None" in message
-
     def test_a_job_that_was_applied_with_null_labels_keeps_the_generated_ones(self, scene):
         pod = {"restartPolicy": "Never", "containers": [{"name": "main", "image": "app:1"}]}
         child = manifest("batch/v1", "Job", spec={"template": {"metadata": {"labels": None}, "spec": pod}})

@@ -53,7 +53,7 @@ def test_each_controller_sees_exactly_the_objects_its_selector_matches(running, 
             things.patch(name, {"metadata": {"labels": {key: value}}})
             labels[name] = {**labels[name], key: value}
         operator.quiet(2)
-        streams = len(operator.operator.statistics().streams)
+        streams = len(operator.operator.statistics().watches)
     expected = {
         "one": {name for name, has in labels.items() if has.get("a") == "1"},
         "two": {name for name, has in labels.items() if has.get("a") and not has.get("c")},

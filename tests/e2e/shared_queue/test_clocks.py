@@ -64,7 +64,7 @@ def test_delays_and_claim_expiry_ignore_the_workers_clock(url):
                 assert time.monotonic() - ended < 30
                 await backend.reclaim(lambda lost: 0.0)
                 for hold in await take(backend):
-                    found[hold.entry.request.key] = time.monotonic(), hold.entry.returns
+                    found[hold.entry.request.key] = time.monotonic(), hold.entry.expirations
                 await backend.wait(KIND, WEB, 0.05)
             assert 0.9 <= found["later"][0] - begun < 30
             assert 1.4 <= found["lost"][0] - begun < 30

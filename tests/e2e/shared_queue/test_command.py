@@ -16,7 +16,7 @@ from tests.e2e.shared_queue.redis_server import redis_server
 async def fill(url):
     backend = from_url(url)
     await backend.open()
-    lost = entry("lost", -60.0, name="lost", returns=1)
+    lost = entry("lost", -60.0, name="lost", expirations=1)
     later = entry("later", HOUR, name="later", triggers={Trigger.RETRY}, attempt=3)
     await backend.put([lost, later, entry("old", controller=AUDIT, name="old", namespace=None)])
     await backend.take("webapps.example.com", AUDIT, 1, holder="pod-1_0a", hold=HOUR)

@@ -124,7 +124,7 @@ class Runs:
 
 
 def settings(**options):
-    """Return settings with these values; `queue__hold=3.0` sets `settings.queue.visibility_timeout`."""
+    """Return settings with these values; `queue__visibility_timeout=3.0` sets `settings.queue.visibility_timeout`."""
     made = Settings()
     for name, value in options.items():
         branch, _, field = name.rpartition("__")

@@ -95,7 +95,7 @@ def test_workers_do_not_take_part_in_leader_election(group, runs):
 def test_claim_received_too_late_is_released(group, runs):
     """A claim's timeout starts when it is requested; extensions of other claims do not apply to it."""
     runs.seconds = 100.0
-    short = settings(queue__hold=10.0, parallel__limit=2)
+    short = settings(queue__visibility_timeout=10.0, parallel__limit=2)
     group.add("secrets", "first")
     group.advance(1)
     backend = group.start("a", settings=short).operator.settings.queue.strategy
@@ -200,7 +200,7 @@ def test_shutdown_handlers_may_write_after_claims_have_ended(runs):
     runs.seconds = 10.0
     with Group(registry) as group:
         add(group, 1)
-        worker = group.start("a", settings=settings(queue__hold=3.0))
+        worker = group.start("a", settings=settings(queue__visibility_timeout=3.0))
         group.advance(5)
         worker.stop()
         assert held == [True]

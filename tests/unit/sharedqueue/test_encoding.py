@@ -38,7 +38,7 @@ entries = st.builds(
     namespace=st.none() | names,
     name=names,
     request=requests,
-    returns=st.integers(0, 100),
+    expirations=st.integers(0, 100),
 )
 
 

@@ -1,18 +1,15 @@
 """Test what the metrics and the status API show of a shared queue's failing objects and outages."""
 
 import asyncio
-import pickle
 
 import pytest
 
 import opkit
 from opkit import Registry
 from opkit._core.config.settings import Role
-from opkit._core.reconcile.triggers import Trigger
 from opkit._endpoints.metrics.collector import metrics_of
 from opkit._endpoints.metrics.samples import read
 from opkit._sharedqueue.backends.memory import MemoryBackend
-from opkit._workqueue.requests import Request
 from tests.unit.sharedqueue.group import Group, add, settings
 
 pytestmark = pytest.mark.rule("19.12")
@@ -135,10 +132,3 @@ def test_a_worker_exports_no_gauge_about_all_objects(group):
     assert "opkit_backlog_up" in exported
     unknown = ("opkit_objects", "opkit_objects_terminating", "workqueue_depth", "opkit_stream_silence_seconds")
     assert not exported.intersection(unknown)
-
-
-def test_a_request_that_a_custom_backend_pickled_without_a_failure_loads():
-    request = Request("uid", 5.0, frozenset({Trigger.MANUAL}), attempt=3)
-    del request.failure
-    loaded = pickle.loads(pickle.dumps(request))
-    assert (loaded.key, loaded.due, loaded.attempt, loaded.failure) == ("uid", 5.0, 3, None)

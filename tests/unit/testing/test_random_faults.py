@@ -27,7 +27,7 @@ def test_one_replica_survives_random_faults(replicas):
     disturb(
         replica_group,
         change=lambda: replica_group.modify(("webapps", chance.choice(names)), {"spec": {"n": replica_group.now}}),
-        most=1,
+        max_replicas=1,
     )
     replica_group.check_reconciled()
     for name in names:

@@ -311,7 +311,7 @@ def test_rejected_shard_selector_falls_back_to_a_full_watch(replicas, monkeypatc
 
 @pytest.mark.parametrize("by", ["namespace", lambda namespace, name, uid: name])
 def test_shard_selector_is_sent_only_when_sharding_by_uid(replicas, by):
-    replica_group = replicas(registry(), n=2, settings=cold(scope=opkit.Shards(by=by)))
+    replica_group = replicas(registry(), n=2, settings=cold(sharding=opkit.Shards(by=by)))
     replica_group.store.sharding = Sharding.ON
     replica_group.add("leases", "op")
     for number in range(12):

@@ -104,8 +104,10 @@ def test_an_api_class_of_the_async_client_is_rejected():
     assert f"the available client is {ASYNC_CLIENT}" in problem
 
 
-def test_other_uses_of_the_async_clients_classes_keep_working():
-    def handler(pod: library_class("V1Pod"), api: library_class("ApiClient") = None): ...
+def test_a_model_of_the_async_client_is_rejected():
+    client = pytest.importorskip("kubernetes_asyncio.client")
 
-    signature = read_signature(handler, HandlerRole.RECONCILE)
-    assert (signature.clients, signature.object_argument, signature.problems) == ((), "pod", ())
+    async def handler(pod: client.V1Pod): ...
+
+    (problem,) = read_signature(handler, HandlerRole.RECONCILE).problems
+    assert "import it from kubernetes.client" in problem

@@ -7,8 +7,6 @@ from functools import partial
 import pytest
 
 import opkit
-from opkit._registry.declarations import signature
-from opkit._runtime.handlers import run
 
 WEBS = ("example.com", "v1", "webs")
 
@@ -97,13 +95,15 @@ def test_every_handler_type_keeps_bound_arguments_and_defaults(event_injector, d
 
 
 @pytest.mark.rule("10.1")
-@pytest.mark.parametrize("default", [12, 1.5, "text", False, (), datetime.datetime.now, datetime.date.min])
-@pytest.mark.full(keep=3)
-def test_defaults_stay_without_a_value_of_their_type(reconciled, default):
+@pytest.mark.parametrize("default", [12, "text", datetime.datetime.now])
+def test_an_argument_replaces_any_default(reconciled, default):
     seen = []
-    reconciled(lambda now=default, term=default, conditions=default: seen.extend((now, term, conditions)))
-    reconciled(lambda now=default, term=default, conditions=default, **k: k and seen.extend((now, term, conditions)))
-    assert seen == [default] * 6
+
+    def reconcile(now=default, fencing_token=default, conditions=default, external=default, own=default):
+        seen.extend((type(now), fencing_token, type(conditions), type(external), own))
+
+    reconciled(reconcile)
+    assert seen == [datetime.datetime, None, opkit.Conditions, opkit.BlockingExternal, default]
 
 
 @pytest.mark.parametrize("default", [None, ..., object(), datetime.datetime.min])
@@ -111,34 +111,3 @@ def test_placeholders_and_defaults_of_the_same_type_are_replaced(reconciled, def
     seen = []
     reconciled(lambda now=default, conditions=None, name=5: seen.append((now.tzinfo, type(conditions), name)))
     assert seen == [(datetime.UTC, opkit.Conditions, "one")]
-
-
-@pytest.mark.full(keep=2)
-@pytest.mark.parametrize(("default", "is_kept"), [(None, False), (-1, False), ("fall", True), (False, True)])
-def test_the_term_of_a_leader_replaces_only_none_or_an_integer(replicas, default, is_kept):
-    registry, seen = opkit.Registry(), []
-
-    @opkit.reconcile(*WEBS, registry=registry)
-    async def reconcile(term=default):
-        seen.append(term)
-
-    settings = opkit.Settings(name="shop")
-    settings.leader_election.mode = "single"
-    group = replicas(registry, settings=settings, n=1)
-    group.add("webs", "one")
-    group.advance(30)
-    (term,) = seen
-    assert term is default if is_kept else term >= 0
-
-
-@pytest.mark.rule("10.1")
-def test_a_new_argument_name_never_overrides_a_default(reconciled, monkeypatch):
-    role = signature.HandlerRole.RECONCILE
-    monkeypatch.setitem(signature._KNOWN, role, role.known | {"added"})
-    monkeypatch.setitem(run.Run.makers, "added", lambda _: "injected")
-    monkeypatch.setattr(run, "_ALL", (*run._ALL, "added"))
-    seen = []
-    reconciled(lambda added: seen.append(added))
-    reconciled(lambda added=None: seen.append(added))
-    reconciled(lambda added="own", **rest: rest and seen.append(added))
-    assert seen == ["injected", None, "own"]

@@ -155,7 +155,7 @@ def test_a_child_is_adopted_for_an_owner_that_the_operator_may_not_read(tenants)
 def test_an_object_that_was_applied_without_an_owner_gets_the_fields_but_no_owner(tenants, caplog, plural, write):
     async def reconcile(body, spec, cluster):
         if not op.writes():
-            await cluster.apply(PROTECTED[plural])
+            await cluster.apply(labeled(PROTECTED[plural]))
         await (write(cluster, body, labeled(PROTECTED[plural])) if spec else cluster.sync([]))
 
     op = tenants(reconcile, [plural])
@@ -177,9 +177,11 @@ def test_an_object_that_was_applied_without_an_owner_gets_the_fields_but_no_owne
 @pytest.mark.rule("7.30")
 def test_a_foreign_namespace_is_written_only_if_it_differs(tenants):
     async def reconcile(cluster):
+        body = labeled(PROTECTED["namespaces"])
+        body["metadata"]["labels"]["tier"] = "gold"  # a field that stays the operator's
         if not op.writes():
-            await cluster.apply(labeled(PROTECTED["namespaces"]))
-        await cluster.sync([labeled(PROTECTED["namespaces"])])
+            await cluster.apply(body)
+        await cluster.sync([body])
 
     op = tenants(reconcile, ["namespaces"])
     namespace = provide(op, "namespaces", PROTECTED["namespaces"])
@@ -261,7 +263,8 @@ def test_a_copy_of_a_create_only_child_is_not_adopted(tenants):
     saved = op.get("configmaps", "a")
     copied = op.add("configmaps", "b", labels=saved.labels, annotations=saved.annotations, data={"value": "kept"})
     op.add("tenants", "b", spec={})
-    op.settle()
+    op.drain()
+    assert isinstance(op.calls()[-1].error, opkit.AlreadyOwned)
     assert owners(op, copied) == [] and op.get(copied)["data"] == {"value": "kept"}
 
 

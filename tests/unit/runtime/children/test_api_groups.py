@@ -106,26 +106,10 @@ def test_without_a_recorded_group_the_operators_name_decides(start, operator, ad
 
 
 @pytest.mark.parametrize("method", WRAPPERS)
-def test_only_a_child_without_a_reference_is_rewritten_to_record_the_group(start, method):
+def test_a_child_without_a_recorded_group_gets_it(start, method):
     op = start(method)
     add_database(op, POSTGRES)
     op.modify(child_of(method), {"metadata": {"annotations": {KIND: None}}})
     op.restart()
     op.settle()
-    assert (KIND in op.get(child_of(method)).annotations) == (method in ("retain", "cross-namespace"))
-
-
-def test_an_uncached_child_is_not_rewritten_to_record_the_group(event_injector, registry):
-    @opkit.reconcile(
-        POSTGRES, owns=[opkit.watch("configmaps", field_selector="metadata.name=other")], registry=registry
-    )
-    async def reconcile(cluster):
-        await cluster.sync([{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "data"}}])
-
-    op = event_injector(registry)
-    add_database(op, POSTGRES)
-    op.modify(child_of("sync"), {"metadata": {"annotations": {KIND: None}}})
-    for _ in range(3):
-        op.trigger((POSTGRES, "shop"))
-        op.settle()
-    assert KIND not in op.get(child_of("sync")).annotations
+    assert op.get(child_of(method)).annotations[KIND] == "Database.postgres.example.com"

@@ -20,6 +20,7 @@ OWNED = Marks(controller=OWNER, has_reference=True, synced_for=OWNER, group="g")
 STATES = {
     "owned": OWNED,
     "unmarked": Marks(),
+    "applied-unowned": Marks(is_applied_without_marks=True),
     "controlled": Marks(controller=Relation.OTHER),
     "orphan": Marks(synced_for=Relation.PREDECESSOR),
     "others-orphan": Marks(synced_for=Relation.OTHER),
@@ -45,16 +46,17 @@ COLUMNS = {
 WRITES = """
                    ordinary  data     adopt    strict   retain   apply    finalizer
 owned              OWN       OWN      OWN      OWN      RETAIN   OWN      OWN
-unmarked           ADOPT     USE      ADOPT    REJECT   USE      ADOPT    USE
+unmarked           REJECT    REJECT   ADOPT    REJECT   REJECT   REJECT   REJECT
+applied-unowned    USE       USE      ADOPT    REJECT   USE      USE      USE
 controlled         REJECT    REJECT   REJECT   REJECT   REJECT   REJECT   REJECT
 orphan             ADOPT     ADOPT    ADOPT    ADOPT    RETAIN   ADOPT    ORPHAN
-others-orphan      ADOPT     USE      ADOPT    REJECT   USE      ADOPT    USE
+others-orphan      REJECT    REJECT   ADOPT    REJECT   REJECT   REJECT   REJECT
 namesakes-orphan   REJECT    REJECT   ADOPT    REJECT   REJECT   REJECT   REJECT
 old-reference      ADOPT     ADOPT    ADOPT    ADOPT    RETAIN   ADOPT    ADOPT
-reference-removed  ADOPT     RELEASE  ADOPT    RELEASE  RELEASE  ADOPT    ORPHAN
+reference-removed  RELEASE   RELEASE  ADOPT    RELEASE  RELEASE  RELEASE  ORPHAN
 restored-alone     ADOPT     ADOPT    ADOPT    ADOPT    RETAIN   ADOPT    ORPHAN
 released           RELEASE   RELEASE  ADOPT    RELEASE  RELEASE  RELEASE  RELEASE
-others-released    USE       USE      ADOPT    REJECT   USE      USE      USE
+others-released    REJECT    REJECT   ADOPT    REJECT   REJECT   REJECT   REJECT
 annotated          RELEASE   RELEASE  RELEASE  RELEASE  RELEASE  RELEASE  RELEASE
 retained           ADOPT     ADOPT    ADOPT    ADOPT    RETAIN   RELEASE  RELEASE
 """

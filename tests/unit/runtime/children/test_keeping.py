@@ -263,17 +263,6 @@ def test_an_unlisted_retained_child_stays_if_its_annotation_is_removed(site):
     assert site.op.exists(child)
 
 
-@pytest.mark.parametrize("value", ["true", "retained"])
-def test_a_foreign_object_with_the_annotation_is_not_adopted(site, caplog, value):
-    child = site.op.add("configmaps", "web", annotations={"opkit/keep": value})
-    before = site.op.get(child)
-    site.sync(config("default", "a"))
-    assert site.op.get(child) == before
-    assert "already exists, and is not on record as a child" in caplog.text
-    site.delete_owner()
-    assert site.op.exists(child)
-
-
 def test_another_owner_does_not_get_a_retained_child(site):
     site.sync(opkit.retain(config()))
     before = site.op.get("configmaps", "web")

@@ -484,7 +484,7 @@ def test_a_provided_object_is_not_adopted(event_injector, generator, races):
     op.add("secrets", "password", data={"value": "eA=="})
     before = op.get("secrets", "password")
     want(op)
-    op.settle()
+    op.advance(10)
     assert isinstance(op.calls()[-1].error, opkit.AlreadyOwned)
     op.modify(("apps", "a"), {"spec": {"drop": True}})
     op.settle()

@@ -132,7 +132,7 @@ def test_the_next_step_for_an_object_without_an_id(source, phase, reason, withou
     uncached    KEEP     KEEP         STORE     RETRY
     no-Role     RETRY    RETRY        RETRY     RETRY
 """)
-def test_each_phase_with_complete_and_incomplete_lists(lists, defaults, creator, other_owner, recovery, adoption):
+def test_each_phase_with_complete_and_incomplete_lists(lists, creator, other_owner, recovery, adoption):
     expected = {"created": creator, "imported": other_owner, "restored": other_owner}
     for phase, action in (expected | {"shared": "KEEP", "unconfirmed": "KEEP"}).items():
         evidence = DeletionEvidence(Phase(phase), gaps=LISTS[lists])

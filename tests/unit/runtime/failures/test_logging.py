@@ -130,8 +130,8 @@ def test_an_observer_that_raises_is_disabled_even_if_that_cannot_be_logged(monke
 
 def test_a_warning_of_the_compiler_does_not_fail_the_compilation(registry):
     @opkit.reconcile(APPS, registry=registry)
-    def reconcile(fencing_token=5):
-        """Have a default for an injected argument."""
+    def reconcile(nmae):
+        """Have a parameter that looks misspelled."""
 
     with failing_logs() as records:
         registry.compile()

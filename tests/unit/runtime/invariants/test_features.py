@@ -25,4 +25,4 @@ def test_no_scenario_loses_or_leaks_a_resource(seed, caplog):
 
 @pytest.mark.rule("6.14")
 def test_throttling_that_begins_while_a_finalizers_external_id_is_checked_delays_it(caplog):
-    test_no_scenario_loses_or_leaks_a_resource(124, None, caplog)
+    test_no_scenario_loses_or_leaks_a_resource(195, caplog)
