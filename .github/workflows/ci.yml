@@ -97,7 +97,7 @@ jobs:
           apt-get -qy install --no-install-recommends "${packages[@]}"
 
       - name: Install kube-apiserver 1.37
-        if: contains(fromJSON('["short", "e2e-full", "other-cases", "idle"]'), matrix.step)
+        if: contains(fromJSON('["short", "e2e-full", "other-cases", "idle", "released-tests"]'), matrix.step)
         env:
           GOTOOLCHAIN: auto  # setup-envtest may need a newer Go
         run: |
