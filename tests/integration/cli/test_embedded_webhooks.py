@@ -21,11 +21,11 @@ pytestmark = pytest.mark.rule("23.11")
 WEBHOOKS = """
 import opkit
 
-@opkit.resource("example.com", "v1alpha1", "apps", kind="App", storage=False)
+@opkit.resource("example.com", "v1alpha1", "apps", kind="App", storage=False, crd=True)
 class Old(opkit.Object):
     spec: dict[str, int]
 
-@opkit.resource("example.com", "v1", "apps")
+@opkit.resource("example.com", "v1", "apps", crd=True)
 class App(opkit.Object):
     spec: dict[str, int]
 
