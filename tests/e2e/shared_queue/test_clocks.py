@@ -21,15 +21,15 @@ for name in ("time", "monotonic", "time_ns", "monotonic_ns"):
     setattr(time, name, lambda real=getattr(time, name), by=120 * 10**9 if name.endswith("ns") else 120: real() + by)
 
 import asyncio, os, signal, sys
-from opkit.shared_queue import End, from_url
+from opkit.shared_queue import Completion, from_url
 from opkit.testing._conformance.backends import KIND, WEB, entry
 
 async def work():
     backend = from_url(sys.argv[1], name=sys.argv[2])
     await backend.open()
     taken = await backend.take(KIND, WEB, 2, holder="stranger", hold=1.5)
-    later = next(hold for hold in taken.holds if hold.entry.request.key == "later")
-    assert not await backend.done([End(later, entry("later", 1.0))])
+    later = next(hold for hold in taken.claims if hold.entry.request.key == "later")
+    assert not await backend.done([Completion(later, entry("later", 1.0))])
     os.kill(os.getpid(), signal.SIGKILL)
 
 asyncio.run(work())

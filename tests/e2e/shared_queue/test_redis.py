@@ -191,7 +191,7 @@ def test_full_server_rejects_writes_and_keeps_claims(server):
                 with pytest.raises(QueueBackendUnavailable, match="maxmemory"):
                     await call()
             server.execute("CONFIG", "SET", "maxmemory", "0")
-            assert await backend.counts() == {(KIND, WEB): Counts(held=1)}
+            assert await backend.counts() == {(KIND, WEB): Counts(claimed=1)}
             assert list(await backend.done([Completion(hold, entry("a"))])) == []
 
     asyncio.run(check())
