@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from opkit._core.reconcile.triggers import Trigger
-from opkit._sharedqueue.backend import Entry
+from opkit._sharedqueue.backend import Claim, ClaimResult, Completion, Entry
 from opkit._sharedqueue.backends.encoding import from_text, to_text
 from opkit._workqueue.requests import Request
 
@@ -63,3 +63,9 @@ def test_unknown_fields_are_ignored_and_unknown_triggers_become_manual():
     assert found.name == "home"
     assert found.request.triggers == {Trigger.MANUAL}
     assert found.request.attempt == 1
+
+
+@given(entries)
+def test_the_other_names_in_the_reference_can_be_read(entry):
+    claim = Claim(entry, 1)
+    assert (entry.place, ClaimResult([claim]).holds, Completion(claim, entry).again) == (entry.key, [claim], entry)
