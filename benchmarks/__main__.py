@@ -1,7 +1,5 @@
 """Run the benchmarks, and print or save their results."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

@@ -1,7 +1,5 @@
 """Provide opkit at another git revision, as a peer."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import subprocess

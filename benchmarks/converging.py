@@ -1,7 +1,5 @@
 """Run an operator of the `steady` benchmarks until its objects have converged, and check the result."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from pathlib import Path

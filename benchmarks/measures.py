@@ -1,7 +1,5 @@
 """Compute medians, ranges and ratios from the values of each peer and round."""
 
-from __future__ import annotations
-
 import dataclasses
 import math
 import statistics

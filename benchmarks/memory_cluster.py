@@ -1,7 +1,5 @@
 """Provide a read-only, in-memory cluster without latency."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncGenerator, AsyncIterator

@@ -4,8 +4,6 @@ Build the operators of the `work` and `steady` benchmarks, each written idiomati
 Each command takes one more argument, the namespace to watch. `BENCHMARK_PARALLEL` sets its concurrency.
 """
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import sys

@@ -1,7 +1,5 @@
 """Define the options that set the size of each benchmark."""
 
-from __future__ import annotations
-
 import dataclasses
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Run a peer as a subprocess, and read its CPU time, peak memory and reported handler calls."""
 
-from __future__ import annotations
-
 import asyncio
 import atexit
 import contextlib

@@ -1,7 +1,5 @@
 """Provide a loopback TCP proxy whose connections can be cut."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 
@@ -45,7 +43,7 @@ class Proxy:
             return
         try:
             await asyncio.gather(_pipe(reader, far_writer), _pipe(far_reader, writer))
-        except (OSError, asyncio.CancelledError):
+        except OSError, asyncio.CancelledError:
             pass  # cut by the proxy, or closed by either end
         finally:
             self._pipes.discard(task)

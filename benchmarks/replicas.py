@@ -8,8 +8,6 @@ Leases are deleted, and a fourth replica joins. The benchmark measures how long 
 a change is missed or reconciled out of order.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import collections

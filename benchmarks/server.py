@@ -5,8 +5,6 @@ It is kube-apiserver if `KUBEBUILDER_ASSETS` is set, and otherwise the embedded 
 one namespace and only add to them. One that needs unmodified objects creates its own namespace.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

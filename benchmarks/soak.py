@@ -8,8 +8,6 @@ are added and removed. Handlers fail, time out and block. When the faults stop, 
 have had concurrent runs, and no state or memory may have leaked.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import collections

@@ -1,7 +1,5 @@
 """Format the results as Markdown tables."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from benchmarks.measures import Measure, Row, Spread

@@ -1,7 +1,5 @@
 """Read the requests that kube-apiserver has served, from its own metrics."""
 
-from __future__ import annotations
-
 import re
 
 from benchmarks.peers.children import RESOURCES

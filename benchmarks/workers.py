@@ -7,8 +7,6 @@ They are `opkit run` processes on a real API server. Every change must be follow
 concurrent runs.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import collections

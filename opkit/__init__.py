@@ -9,10 +9,6 @@ Start the operator with `opkit run handlers.py`, and test it with `opkit.testing
 underscore are private. Importing this package loads no event loop, API client or server.
 """
 
-# Private names, because an editor offers every other one after `opkit.`.
-import importlib as _importlib
-import typing as _typing
-
 from opkit import filter, schema
 from opkit._core.api.body import Body, Meta
 from opkit._core.api.children import CreateOnly, Recreated, Retained, create_only, recreate, retain
@@ -80,26 +76,24 @@ from opkit.errors import (
     TooManyRequests,
     Unreachable,
 )
-
-if _typing.TYPE_CHECKING:
-    from opkit import errors as errors
-    from opkit import metrics as metrics
-    from opkit import observer as observer
-    from opkit import queue as queue
-    from opkit import settings as settings
-    from opkit import shared_queue as shared_queue
-    from opkit._crd.columns import Column, Scale, column, scale
-    from opkit._files.manifests import load_manifests
-    from opkit._leaderelection.custom import Elector, LeadershipHandle
-    from opkit._leaderelection.leadership import Leadership
-    from opkit._leaderelection.pod_identity import PodIdentity
-    from opkit._leaderelection.shard_ownership import Sharder, Shards
-    from opkit._runtime.handlers.blocking_cluster import BlockingCluster
-    from opkit._runtime.handlers.cluster import Cluster
-    from opkit._runtime.handlers.external import BlockingExternal, External
-    from opkit._runtime.handlers.patch import Patch
-    from opkit._runtime.handlers.values import Event, Memo, Requeue, Secondary, Stopping, UserInfo
-    from opkit._runtime.operator import Operator, OperatorStatistics, Pending
+lazy from opkit import errors as errors
+lazy from opkit import metrics as metrics
+lazy from opkit import observer as observer
+lazy from opkit import queue as queue
+lazy from opkit import settings as settings
+lazy from opkit import shared_queue as shared_queue
+lazy from opkit._crd.columns import Column, Scale, column, scale
+lazy from opkit._files.manifests import load_manifests
+lazy from opkit._leaderelection.custom import Elector, LeadershipHandle
+lazy from opkit._leaderelection.leadership import Leadership
+lazy from opkit._leaderelection.pod_identity import PodIdentity
+lazy from opkit._leaderelection.shard_ownership import Sharder, Shards
+lazy from opkit._runtime.handlers.blocking_cluster import BlockingCluster
+lazy from opkit._runtime.handlers.cluster import Cluster
+lazy from opkit._runtime.handlers.external import BlockingExternal, External
+lazy from opkit._runtime.handlers.patch import Patch
+lazy from opkit._runtime.handlers.values import Event, Memo, Requeue, Secondary, Stopping, UserInfo
+lazy from opkit._runtime.operator import Operator, OperatorStatistics, Pending
 
 __all__ = [
     "AlreadyExists",
@@ -203,40 +197,3 @@ __all__ = [
     "validate",
     "watch",
 ]
-
-
-# Imported on first use: most handler modules don't need these names, and some of them import asyncio.
-_ON_DEMAND = {
-    "BlockingCluster": "opkit._runtime.handlers.blocking_cluster",
-    "Cluster": "opkit._runtime.handlers.cluster",
-    "LeadershipHandle": "opkit._leaderelection.custom",
-    "Elector": "opkit._leaderelection.custom",
-    "Leadership": "opkit._leaderelection.leadership",
-    "PodIdentity": "opkit._leaderelection.pod_identity",
-    **dict.fromkeys(("Operator", "OperatorStatistics", "Pending"), "opkit._runtime.operator"),
-    **dict.fromkeys(("BlockingExternal", "External"), "opkit._runtime.handlers.external"),
-    **dict.fromkeys(("Column", "Scale", "column", "scale"), "opkit._crd.columns"),
-    **dict.fromkeys(("Sharder", "Shards"), "opkit._leaderelection.shard_ownership"),
-    "Patch": "opkit._runtime.handlers.patch",
-    **dict.fromkeys(("Event", "Memo", "Requeue", "Secondary", "Stopping"), "opkit._runtime.handlers.values"),
-    "UserInfo": "opkit._runtime.handlers.values",
-    "load_manifests": "opkit._files.manifests",
-}
-_SUBMODULES = ("metrics", "observer", "queue", "settings", "shared_queue")
-
-
-def _import_on_demand(name: str) -> _typing.Any:
-    if name in _SUBMODULES:
-        return _importlib.import_module(f"opkit.{name}")
-    if name in _ON_DEMAND:
-        return getattr(_importlib.import_module(_ON_DEMAND[name]), name)
-    raise AttributeError(f"module 'opkit' has no attribute {name!r}")
-
-
-# Type checkers would accept every misspelled name if they saw it.
-if not _typing.TYPE_CHECKING:
-    __getattr__ = _import_on_demand
-
-
-def __dir__() -> list[str]:
-    return sorted({*globals(), *__all__})

@@ -1,7 +1,5 @@
 """Check the installed version of kopf without importing it. Its private names can change in any release."""
 
-from __future__ import annotations
-
 import functools
 import importlib.metadata
 import importlib.util

@@ -4,8 +4,6 @@ Provide loggers whose handlers and filters can't interrupt the code that logs.
 `logging` leaves it to each handler's `emit` to catch its exceptions, and many don't.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import logging

@@ -1,7 +1,5 @@
 """Decide from an object's status whether it is ready, following `kubectl rollout status` and kstatus."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any
 

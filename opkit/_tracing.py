@@ -5,8 +5,6 @@ OpenTelemetry is imported only after the user has imported it, because that cost
 of errors, but no messages or query strings, which can quote an object or a Secret.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import contextvars
@@ -16,14 +14,14 @@ import re
 import sys
 import urllib.parse
 from collections.abc import Iterator, Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
+
+lazy from opentelemetry import context, trace
+lazy from opentelemetry.context import Context
+lazy from opentelemetry.trace import Tracer
 
 from opkit._core.reconcile.report import Outcome, Report, run_id
 from opkit._logging import get_logger
-
-if TYPE_CHECKING:
-    from opentelemetry.context import Context
-    from opentelemetry.trace import Tracer
 
 logger = get_logger("opkit.operator")
 
@@ -55,8 +53,6 @@ def is_enabled() -> bool:
     if _API not in sys.modules:
         return False
     try:
-        from opentelemetry import trace
-
         if (provider := trace.get_tracer_provider()) is not _provider:
             tracer = provider.get_tracer("opkit")
             _tracer = None if isinstance(tracer, trace.ProxyTracer | trace.NoOpTracer) else tracer
@@ -74,23 +70,19 @@ def outside_spans() -> contextlib.AbstractContextManager[None]:
             import opentelemetry.trace  # noqa: F401
     if _API not in sys.modules:
         return _NO_SPAN
-    from opentelemetry.context import Context
-
     return _attached(Context())
 
 
 @contextlib.contextmanager
 def root_span(name: str, attributes: Attributes, *, is_server: bool = False) -> Iterator[None]:
     """Trace a `with` block as a new trace, whose outcome is `skipped` until one is noted. Check `is_enabled` first."""
-    from opentelemetry.context import Context
-
     result: Attributes = {"opkit.outcome": str(Outcome.SKIPPED)}
     token = _result.set(result)
     try:
         with _span(name, "SERVER" if is_server else "INTERNAL", Context(), attributes, result):
             try:
                 yield
-            except (asyncio.CancelledError, GeneratorExit):
+            except asyncio.CancelledError, GeneratorExit:
                 result["opkit.outcome"] = str(Outcome.CANCELLED)
                 raise
             except BaseException:
@@ -136,8 +128,6 @@ def client_span(
 
 @contextlib.contextmanager
 def _client_span(method: str, server: str | None, target: str, resends: int) -> Iterator[Attributes | None]:
-    from opentelemetry import context, trace
-
     # An instrumented aiohttp would repeat each span, and start a trace for each watch and Lease renewal.
     parent = context.set_value(_SUPPRESS, True)
     if not trace.get_current_span().is_recording():
@@ -189,8 +179,6 @@ def log_fields() -> dict[str, str]:
 @contextlib.contextmanager
 def _span(name: str, kind: str, parent: Context, attributes: Attributes, result: Attributes) -> Iterator[None]:
     """Make a span current in a `with` block, and add `result` to it at the end. The SDK's errors are only logged."""
-    from opentelemetry import trace
-
     span: trace.Span = trace.INVALID_SPAN
     try:
         if _tracer is not None:
@@ -215,8 +203,6 @@ def _span(name: str, kind: str, parent: Context, attributes: Attributes, result:
 
 @contextlib.contextmanager
 def _attached(wanted: Context) -> Iterator[None]:
-    from opentelemetry import context
-
     token = context.attach(wanted)
     try:
         yield

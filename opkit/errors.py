@@ -22,14 +22,13 @@ Define the errors that opkit raises, and those that handlers raise to control re
     PermanentError           raised by handlers: do not retry until the object changes
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import datetime
 import math
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
+lazy import email.utils
 
 from opkit._redaction.text import summary_line
 
@@ -543,8 +542,6 @@ class Throttled(TemporaryError):
 
 def _retry_after(header: str) -> tuple[float, datetime.datetime | None]:
     """Return the seconds and the time in a Retry-After header. An invalid one still means a refusal."""
-    import email.utils  # rarely needed
-
     with contextlib.suppress(ValueError):
         if math.isfinite(seconds := float(header)):
             return seconds, None

@@ -5,8 +5,6 @@ Subclass `Observer` and override the methods that you need. They are called in t
 must be fast. An observer can't change what the operator does, and is disabled if it raises an exception.
 """
 
-from __future__ import annotations
-
 from opkit._core.reconcile.report import Call, Outcome, Report, Subject
 from opkit._runtime.observers.observer import FilteredEvent, Observer, Write
 

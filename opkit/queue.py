@@ -5,8 +5,6 @@ Write a custom work queue, to set as `settings.queue.strategy`.
 (`Request`) per object, and `merge` combines two requests for the same object.
 """
 
-from __future__ import annotations
-
 from opkit._workqueue.queue import Added, InMemoryQueue, Queue, QueueStatistics
 from opkit._workqueue.requests import Request, merge
 

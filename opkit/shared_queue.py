@@ -5,8 +5,6 @@ Set `settings.queue.strategy` to the result of `postgres`, `redis` or `from_url`
 backend, and `opkit.testing.QueueBackendConformance` has the tests that every backend must pass.
 """
 
-from __future__ import annotations
-
 import re
 
 from opkit._sharedqueue.backend import (
@@ -23,6 +21,9 @@ from opkit._sharedqueue.backend import (
     shift_times,
 )
 from opkit.errors import QueueBackendError, QueueBackendUnavailable
+lazy from opkit._sharedqueue.backends.memory import MemoryBackend
+lazy from opkit._sharedqueue.backends.postgres.backend import PostgresBackend
+lazy from opkit._sharedqueue.backends.redis.backend import RedisBackend
 
 __all__ = [
     "Claim",
@@ -59,8 +60,6 @@ def postgres(url: str, *, name: str = "opkit") -> QueueBackend:
         settings.queue.strategy = opkit.shared_queue.postgres("postgresql://opkit@db/opkit")
     ```
     """
-    from opkit._sharedqueue.backends.postgres.backend import PostgresBackend
-
     return PostgresBackend(url, name=name)
 
 
@@ -78,8 +77,6 @@ def redis(url: str, *, name: str = "opkit") -> QueueBackend:
         settings.queue.strategy = opkit.shared_queue.redis("redis://redis:6379/0")
     ```
     """
-    from opkit._sharedqueue.backends.redis.backend import RedisBackend
-
     return RedisBackend(url, name=name)
 
 
@@ -92,8 +89,6 @@ def memory() -> QueueBackend:
     settings.queue.strategy = opkit.shared_queue.memory()
     ```
     """
-    from opkit._sharedqueue.backends.memory import MemoryBackend
-
     return MemoryBackend()
 
 

@@ -1,7 +1,5 @@
 """Define the children of the `steady` benchmark. opkit applies them, and every peer's are checked against them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Run kopf with a no-op create and update handler, its closest equivalent to a reconcile handler."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import kopf

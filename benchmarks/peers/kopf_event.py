@@ -1,7 +1,5 @@
 """Run kopf with a no-op handler of raw events."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import kopf

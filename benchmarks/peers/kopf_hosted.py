@@ -1,7 +1,5 @@
 """Handle creations, updates and deletions, and run a timer. Both `kopf run` and `opkit run` run this file."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import kopf

@@ -1,7 +1,5 @@
 """Serve four admission webhooks beside the handler of the `work` benchmark, with kopf. Each ID is a URL path."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Any

@@ -4,8 +4,6 @@ Write a ConfigMap and a status for each object, with kopf.
 The ConfigMap uses a separate session, because kopf has no client for handlers. The status uses kopf's patch.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from typing import Any

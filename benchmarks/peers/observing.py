@@ -8,8 +8,6 @@ Report handler calls to the benchmark, on standard output.
     each      every call
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Run opkit with a handler that uses 2 ms of CPU and writes nothing."""
 
-from __future__ import annotations
-
 import time
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Run opkit with a no-op async handler."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import opkit

@@ -1,7 +1,5 @@
 """Run opkit with one referenced Secret for each object. `BENCHMARK_WATCH` has the watch's options as JSON."""
 
-from __future__ import annotations
-
 import json
 import os
 

@@ -1,7 +1,5 @@
 """Run opkit with one label selector for each object. All selectors share one of their two requirements."""
 
-from __future__ import annotations
-
 import opkit
 from benchmarks.peers.observing import observe
 

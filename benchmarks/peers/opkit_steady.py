@@ -1,7 +1,5 @@
 """Keep a ConfigMap, a Service, a Deployment and a status for each object, with opkit."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from typing import Any

@@ -1,7 +1,5 @@
 """Serve four admission webhooks beside the reconcile handler of the `work` benchmark, with opkit."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import benchmarks.peers.opkit_work  # noqa: F401  (registers its handlers)

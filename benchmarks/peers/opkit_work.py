@@ -1,7 +1,5 @@
 """Write a ConfigMap and a status for each object, with opkit."""
 
-from __future__ import annotations
-
 import os
 from typing import Any
 

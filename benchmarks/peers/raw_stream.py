@@ -4,8 +4,6 @@ Run kopf's raw watch with a dict, a deque and four tasks, as a lower bound for a
 It caches each body and queues each object once. It has no filters, retries, finalizers or arguments.
 """
 
-from __future__ import annotations
-
 import asyncio
 import collections
 import contextlib

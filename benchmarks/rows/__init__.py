@@ -4,8 +4,6 @@ List the benchmarks. Each is an `async def measure(options) -> Row`.
 Modules are imported on demand, because some need optional libraries.
 """
 
-from __future__ import annotations
-
 import importlib
 from collections.abc import Awaitable, Callable
 

@@ -4,8 +4,6 @@ Measure the fault search over a test that creates, updates and deletes a Databas
 pytest runs on one core, and loads this module as a plugin, which reads the memory after each run of the test.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import itertools

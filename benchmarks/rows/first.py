@@ -1,7 +1,5 @@
 """Measure the CPU time of a process until its first list request, and of a whole `opkit check`."""
 
-from __future__ import annotations
-
 import asyncio
 import resource
 import subprocess

@@ -12,8 +12,6 @@ Each scenario of `benchmarks.simulated.scenarios` runs in its own process, in vi
 Growth is the cost for each item at 10n, divided by that at n: 0.1 is constant, 1 linear, and 10 quadratic.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Mapping, Sequence
 

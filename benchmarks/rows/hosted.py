@@ -6,8 +6,6 @@ each gets five timer calls. Both commands use the same interpreter, event loop a
 each round. They take turns going first.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import sys

@@ -1,7 +1,5 @@
 """Measure the CPU and memory of an idle peer with many objects."""
 
-from __future__ import annotations
-
 import asyncio
 
 from benchmarks.measures import Goal, Row

@@ -4,8 +4,6 @@ Measure the time from the response to a write until the handler starts.
 Writes are sent one at a time to an idle server. The result can be negative, because the event can arrive first.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 

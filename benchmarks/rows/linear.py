@@ -1,7 +1,5 @@
 """Check that the cost of an object does not grow with the number of objects."""
 
-from __future__ import annotations
-
 from benchmarks.measures import Goal, Row
 from benchmarks.options import Options
 from benchmarks.rows import start

@@ -5,8 +5,6 @@ In bursts, the peer is suspended while the changes are written, which excludes t
 by one, it receives each change as the server sends it.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 from collections.abc import Awaitable, Callable

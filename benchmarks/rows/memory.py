@@ -4,8 +4,6 @@ Compare the cache's memory for each object with that of plain decoded JSON.
 As in a cluster, the objects differ in their metadata, a label and their spec.
 """
 
-from __future__ import annotations
-
 import functools
 import gc
 import json

@@ -5,8 +5,6 @@ The children are those of `steady`, as the simulated server stores them. The fig
 serialized child, which is the smallest.
 """
 
-from __future__ import annotations
-
 import datetime
 import functools
 import json

@@ -1,7 +1,5 @@
 """Measure how long a status API request blocks the event loop, with many objects."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

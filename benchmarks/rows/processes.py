@@ -4,8 +4,6 @@ Compare the throughput of two processes with that of one, for CPU-bound handlers
 On a busy machine, only the CPU time for each object is meaningful, because more processes get a larger share of it.
 """
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

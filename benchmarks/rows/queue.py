@@ -1,7 +1,5 @@
 """Measure the in-memory work queue by itself, with up to a million requests."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import random

@@ -1,7 +1,5 @@
 """Measure the runtime's CPU for each object and while idle, on an in-memory cluster without HTTP."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable

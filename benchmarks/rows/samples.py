@@ -6,8 +6,6 @@ Both peers run the baseline's samples, because the current ones may need newer f
 ones, which may do more.
 """
 
-from __future__ import annotations
-
 import importlib.util
 import sys
 from pathlib import Path

@@ -4,8 +4,6 @@ Measure `check_schema` on `samples/webapp`, against the same number of plain inj
 Each measurement runs this module in a new process.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import resource

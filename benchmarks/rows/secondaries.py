@@ -4,8 +4,6 @@ Measure what secondary resources cost: the CPU of an event for a referenced Secr
 The operators that are compared run at the same time or in turns, so that a slow period of the machine affects all.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import itertools

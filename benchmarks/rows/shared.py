@@ -1,7 +1,5 @@
 """Compare no-op runs per second with the queue in memory, in PostgreSQL and in Redis."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import tempfile

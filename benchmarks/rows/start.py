@@ -1,7 +1,5 @@
 """Measure the time from process start until the handler has been called for every existing object."""
 
-from __future__ import annotations
-
 from benchmarks.measures import Goal, Row
 from benchmarks.options import Options
 from benchmarks.process import running

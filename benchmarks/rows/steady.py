@@ -16,8 +16,6 @@ The benchmark starts its own server. Each peer has a namespace, and all converge
 measurement sees the same number of objects. The order of the peers rotates.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

@@ -9,8 +9,6 @@ A baseline creates the children, as before an upgrade, and both revisions restar
 The benchmark fails if a restart writes a child.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Check that sleeping threads don't delay async handlers, and that waiting async handlers are cheap."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import time

@@ -1,7 +1,5 @@
 """Measure the extra CPU of models: a spec with ten fields in a handler's run, and a Pod of the `kubernetes` client."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable, Coroutine

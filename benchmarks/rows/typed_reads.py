@@ -1,7 +1,5 @@
 """Measure the CPU of returning a Pod as a model of the `kubernetes` client, and of serializing that model."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 

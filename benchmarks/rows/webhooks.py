@@ -6,8 +6,6 @@ time, it sends one request after another. For latency, it sends them at a fixed 
 counts for every request that it delays: first to an idle operator, and then to one that is reconciling new objects.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib

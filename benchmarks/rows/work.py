@@ -7,8 +7,6 @@ benchmark watches for that itself, because most frameworks write the status afte
 reconciles ten objects at a time, has no client rate limit, and gets a new namespace in each round.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import tempfile

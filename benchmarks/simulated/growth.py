@@ -1,7 +1,5 @@
 """Print a scenario's costs at two sizes, as JSON. The arguments are its title, the smaller size and the rounds."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import logging

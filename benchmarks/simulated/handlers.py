@@ -1,7 +1,5 @@
 """Define a small operator for each feature in the `growth` benchmark."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

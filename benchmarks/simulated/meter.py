@@ -5,8 +5,6 @@ CPU is that of the event loop's callbacks and the handlers' threads. It excludes
 database, HTTP, the decoding of most responses, and garbage collection, which would also visit the server's objects.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

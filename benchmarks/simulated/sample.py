@@ -1,7 +1,5 @@
 """Print the costs of a sample's run that changes nothing, as JSON. The arguments are its directory and the runs."""
 
-from __future__ import annotations
-
 import json
 import sys
 from pathlib import Path

@@ -4,8 +4,6 @@ Define the scenarios of the `growth` benchmark.
 Each is a generator that takes the number of items. It prepares an operator and yields it; the rest is measured.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import sys
 from collections.abc import Callable, Iterable, Iterator

@@ -5,8 +5,6 @@ Only futures and timers are used, so tests are deterministic on a virtual-time e
 unless an injected fault delays them. Bodies are serialized as in the HTTP client.
 """
 
-from __future__ import annotations
-
 import asyncio
 import builtins
 import contextlib

@@ -1,7 +1,5 @@
 """Build `ApiError` values with the status codes, reasons, details and wording of kube-apiserver."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import decimal

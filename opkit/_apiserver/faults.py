@@ -9,8 +9,6 @@ plan only selects faults; the server applies them.
     plan.watch("webapps").disconnect()
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable, Iterator
 

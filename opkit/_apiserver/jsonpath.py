@@ -8,8 +8,6 @@ Libraries implement RFC 9535, which gives other results. In Kubernetes, a dot se
 comparing values of different types or indexing out of range makes the whole path find nothing.
 """
 
-from __future__ import annotations
-
 import contextlib
 import decimal
 import functools
@@ -58,7 +56,7 @@ def find(document: Any, path: str, *, nulls: bool = False) -> list[Any]:
     """Return the values that a JSONPath selects, including nulls only with `nulls`. An invalid path selects nothing."""
     try:
         values = _evaluate(_parse(path), [document])
-    except (ValueError, _MismatchError):
+    except ValueError, _MismatchError:
         return []
     return [value for value in values if nulls or value is not None]
 

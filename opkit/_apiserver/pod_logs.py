@@ -1,7 +1,5 @@
 """Serve the log subresource of Pods. No container runs here, so a log is empty until a test sets it."""
 
-from __future__ import annotations
-
 import datetime
 import io
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Implement the scale subresource."""
 
-from __future__ import annotations
-
 import dataclasses
 from typing import Any
 

@@ -5,8 +5,6 @@ Each request is one synchronous step that returns immutable records or raises `A
 the bodies passed to it. It does no I/O, and its clock and randomness are injected.
 """
 
-from __future__ import annotations
-
 import collections
 import dataclasses
 import datetime

@@ -1,7 +1,5 @@
 """Work out which resources and namespaces of a simulated cluster an operator should watch."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from opkit._apiserver.kinds import crds

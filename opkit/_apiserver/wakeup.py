@@ -1,7 +1,5 @@
 """Wake a waiting asyncio task from a synchronous callback, such as one that reports a new watch event."""
 
-from __future__ import annotations
-
 import asyncio
 
 from opkit.errors import ApiError

@@ -5,8 +5,6 @@ Each command is in the module of the same name. That module is imported only whe
 version` does not have to load the API client.
 """
 
-from __future__ import annotations
-
 import difflib
 import functools
 import gc

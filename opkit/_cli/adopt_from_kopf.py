@@ -1,7 +1,5 @@
 """Implement `opkit adopt-from-kopf`, which removes kopf's finalizer, annotations and status from objects."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import json
@@ -59,7 +57,7 @@ def _is_kopf_record(text: str) -> bool:
     """Return whether an annotation's value is a handler's progress, or a last-handled configuration."""
     try:
         record = json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False
     return isinstance(record, dict) and ({"started", "retries"} <= record.keys() or record.keys() <= _ESSENCE)
 

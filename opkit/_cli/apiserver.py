@@ -1,7 +1,5 @@
 """Implement `opkit apiserver`, which runs the embedded API server without an operator."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import signal
@@ -11,6 +9,8 @@ from pathlib import Path
 import click
 
 from opkit.errors import ApiError, OpkitError
+lazy from opkit._apiserver.http.embedded import embedded_server
+lazy from opkit._cli.embedded import copy_kubeconfig
 
 
 @click.command()
@@ -58,10 +58,6 @@ def apiserver(
 async def _serve(
     port: int, kubeconfig: Path | None, manifests: Sequence[Path], data: Path | None, garbage_collection: bool
 ) -> None:
-    # Imported lazily, because it is slow to load.
-    from opkit._apiserver.http.embedded import embedded_server
-    from opkit._cli.embedded import copy_kubeconfig
-
     async with embedded_server(manifests, data=data, port=port, collect_garbage=garbage_collection) as embedded:
         if kubeconfig is not None:
             # A script may pass a file from `mktemp`.

@@ -1,7 +1,5 @@
 """Implement `opkit check`, which validates the handlers without contacting a cluster."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator
 from pathlib import Path

@@ -5,8 +5,6 @@ Parent and child share a socket pair, over which the parent sends a start messag
 when its process exits, however that happens, so each side notices the other's exit.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -14,10 +12,8 @@ import signal
 import socket
 import sys
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from opkit._runtime.operator import Operator
+lazy from opkit._runtime.operator import Operator
 
 _GO = b"!"
 

@@ -1,14 +1,12 @@
 """Implement the options of `opkit run` that select its cluster: a kubeconfig, or the embedded API server."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import functools
 import os
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -17,9 +15,11 @@ from opkit._cli.failure import report_errors
 from opkit._files.crd_files import crds_in
 from opkit._logging import get_logger
 from opkit._registry.plan.plan import Plan
-
-if TYPE_CHECKING:
-    from opkit._cli.embedded_server import Embedded
+lazy from opkit._apiserver.http import manifests
+lazy from opkit._apiserver.http.embedded import reserve
+lazy from opkit._apiserver.http.manifests import files_in
+lazy from opkit._cli.embedded_server import Embedded
+lazy from opkit._generate.crds.supplied_crds import check_supplied_crds
 
 
 @dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
@@ -53,9 +53,6 @@ class ClusterOptions:
     def check_applied_crds(self, plan: Plan) -> None:
         """Compare the CRDs of --apply with the operator's classes. Raises `RegistrationError`."""
         if self.apply and plan.classes:
-            from opkit._apiserver.http.manifests import files_in
-            from opkit._generate.crds.supplied_crds import check_supplied_crds
-
             files = (file for path in self.apply for file in files_in(Path(path)))
             for warning in check_supplied_crds(plan, crds_in(files)):
                 get_logger("opkit.operator").warning("%s.", warning)
@@ -69,17 +66,11 @@ class ClusterOptions:
         Call this before loading the handlers and kopf, because the `kubernetes` client reads KUBECONFIG when it is
         imported. The files of --apply are read too, so that an invalid one is reported before those slow imports.
         """
-        # Imported lazily, because an operator on a real cluster does not need them.
-        from opkit._apiserver.http import manifests
-        from opkit._apiserver.http.embedded import reserve
-
         command = click.get_current_context()
         reservation = command.with_resource(reserve())
         command.with_resource(embedded_environment(reservation.kubeconfig))
         with report_errors():
             objects = manifests.load(self.apply)
-        from opkit._cli.embedded_server import Embedded
-
         return Embedded(reservation, objects, self.data, self.write_kubeconfig, namespaces, loop_factory)
 
 

@@ -1,7 +1,5 @@
 """Select a cluster from the `--kubeconfig` and `--context` options."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from pathlib import Path

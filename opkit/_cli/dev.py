@@ -5,8 +5,6 @@ This process binds the web UI's port and passes it to each operator process, so 
 A browser opens the web UI if the command runs interactively on a desktop.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -30,6 +28,11 @@ from opkit._cli.run import run
 from opkit._cli.run_variables import reject_unknown_variables
 from opkit._endpoints.server.address import LOOPBACK, Address, parse_address
 from opkit._generate.manifests.workload import UI_PORT
+lazy from opkit._apiserver.http.embedded import embedded_server
+lazy from opkit._cli.embedded import written_kubeconfig
+lazy from opkit._cli.embedded_webhooks import WebhookClient
+lazy from opkit._cli.reload.contents import ManifestApplier
+lazy from opkit._endpoints.server.listeners import bind
 
 
 def _bind_ui(requested: str | None) -> list[socket.socket]:
@@ -38,8 +41,6 @@ def _bind_ui(requested: str | None) -> list[socket.socket]:
 
     Return none if that fails, so that the operator reports why.
     """
-    from opkit._endpoints.server.listeners import bind
-
     for address in (f":{UI_PORT}", ":0") if requested is None else (requested,):
         with contextlib.suppress(OSError, ValueError):
             return bind(parse_address(address, "--ui"))
@@ -161,11 +162,6 @@ async def _run_embedded(
     kubeconfig: Path | None,
     page: _BrowserOpener,
 ) -> int:
-    from opkit._apiserver.http.embedded import embedded_server
-    from opkit._cli.embedded import written_kubeconfig
-    from opkit._cli.embedded_webhooks import WebhookClient
-    from opkit._cli.reload.contents import ManifestApplier
-
     async with embedded_server(data=data) as embedded:
         store = embedded.server.store
         contents = ManifestApplier(store, manifests, WebhookClient(store, embedded.kubeconfig), _log)

@@ -1,7 +1,5 @@
 """Define the options that `opkit dev` has in addition to those of `opkit run`."""
 
-from __future__ import annotations
-
 import click
 
 DEV_OPTIONS = (

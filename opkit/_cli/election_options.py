@@ -1,7 +1,5 @@
 """Implement the leader election options of `opkit run`, and reject those of kopf's peering."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """Write the embedded API server's kubeconfig, and list the objects that the operator created in it."""
 
-from __future__ import annotations
-
 import collections
 import contextlib
 import heapq
@@ -80,7 +78,7 @@ def _embedded_port(file: Path) -> int | None:
         # kubectl may have switched the namespace, which also adds empty `preferences`.
         config["contexts"][0]["context"]["namespace"] = "default"
         return url.port if {key: value for key, value in config.items() if value} == expected else None
-    except (OSError, yaml.YAMLError, LookupError, TypeError, AttributeError, ValueError):
+    except OSError, yaml.YAMLError, LookupError, TypeError, AttributeError, ValueError:
         return None
 
 

@@ -1,13 +1,10 @@
 """Run the API server of `opkit run --embedded` in a thread, with the operator's CRDs, manifests and webhooks."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses
 from collections.abc import AsyncIterator, Callable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
 
@@ -21,9 +18,8 @@ from opkit._core.api.body import Raw
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.simulated_webhooks import registration
 from opkit._runtime.operator import Operator
-
-if TYPE_CHECKING:
-    from opkit._cli.until_idle import IdleWatch
+lazy from opkit._cli.embedded_webhooks import WebhookClient, serving
+lazy from opkit._cli.until_idle import IdleWatch
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -55,8 +51,6 @@ class Embedded:
             if (host := operator._internals.webhooks) is None:
                 await prepare()
             else:
-                from opkit._cli.embedded_webhooks import serving
-
                 await stack.enter_async_context(serving(operator, server.kubeconfig))
                 host.before_watching.append(prepare)
             yield
@@ -98,8 +92,6 @@ class Embedded:
         )
         async with in_own_thread(server, self.loop_factory) as running:
             if webhooks is not None:
-                from opkit._cli.embedded_webhooks import WebhookClient
-
                 await running.call(lambda store: WebhookClient(store, running.kubeconfig).register(webhooks))
             # Again, because a handler module may have changed the environment when it was imported.
             with (
@@ -114,8 +106,6 @@ async def _apply_deferred(server: ServerThread) -> None:
     """Apply the manifests that need the operator's webhooks, once it serves them. Raises `ManifestError`."""
 
     async def apply(store: ClusterStore) -> None:
-        from opkit._cli.embedded_webhooks import WebhookClient
-
         await WebhookClient(store, server.kubeconfig).wait_until_served()
         for body in server.deferred:
             await manifests.apply_deferred(store, body)

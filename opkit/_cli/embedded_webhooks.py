@@ -5,8 +5,6 @@ Each operator process listens on a Unix socket in the private directory of the s
 can be called. That needs no certificate, and no other user can connect.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

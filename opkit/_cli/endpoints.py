@@ -5,32 +5,38 @@ An invalid option exits with status 2, and a port in use with status 1. An endpo
 enabled.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import functools
 import importlib.util
 from collections.abc import AsyncIterator, Callable, Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Protocol
+from ssl import SSLContext
+from typing import Any, Protocol
 
 import click
+lazy import cryptography
 
 from opkit._cli.failure import Failure
 from opkit._cli.reload.worker import current_dev_child
 from opkit._cli.supervisor.membership import current_worker
 from opkit._endpoints.server.address import Address, is_loopback, parse_address, parse_url
+from opkit._endpoints.server.routes import HttpEndpoint, RouteGroup
 from opkit._generate.deployment_options.table import REVIEWED, SELF_SIGNED
 from opkit._logging import get_logger
-
-if TYPE_CHECKING:
-    from ssl import SSLContext
-
-    from opkit._endpoints.server.listeners import Listener
-    from opkit._endpoints.server.routes import RouteGroup
-    from opkit._endpoints.status.authentication import Authenticator, TokenCheck
-    from opkit._runtime.operator import Operator
+lazy from opkit._core.timing.clock import time_of_day
+lazy from opkit._endpoints import health, trigger_server
+lazy from opkit._endpoints.dashboard import routes as dashboard_routes
+lazy from opkit._endpoints.metrics import routes as metrics_routes
+lazy from opkit._endpoints.metrics.access import with_authentication
+lazy from opkit._endpoints.server import listeners as server
+lazy from opkit._endpoints.server.listeners import Listener, group_by_address
+lazy from opkit._endpoints.status.authentication import Authenticator, TokenCheck
+lazy from opkit._endpoints.status.state import OperatorStatus
+lazy from opkit._endpoints.status.token_file import TokenFile, read_token
+lazy from opkit._endpoints.status.token_review import METRICS_URL, STATUS_URL, ReviewCache, Reviewer
+lazy from opkit._endpoints.webhooks import pki
+lazy from opkit._runtime.operator import Operator
 
 logger = get_logger("opkit.metrics")
 
@@ -61,30 +67,19 @@ class OperatorRoutes:
         self._operator = operator
 
     def health(self, path: str) -> RouteGroup:
-        from opkit._endpoints import health
-
         return health.route_group(self._operator, path)
 
     def metrics(self) -> RouteGroup:
-        from opkit._endpoints.metrics import routes
-
-        return routes.route_group(self._operator)
+        return metrics_routes.route_group(self._operator)
 
     def triggers(self, token: str) -> RouteGroup:
-        from opkit._endpoints import trigger_server
-
         return trigger_server.route_group(self._operator, token)
 
     def token_reviewer(self, url: str) -> TokenCheck:
-        from opkit._endpoints.status.token_review import ReviewCache, Reviewer
-
         return ReviewCache(Reviewer(self._operator, url))
 
     def state(self, authenticator: Authenticator) -> RouteGroup:
-        from opkit._endpoints.dashboard import routes
-        from opkit._endpoints.status.state import OperatorStatus
-
-        return routes.route_group(OperatorStatus(self._operator), authenticator)
+        return dashboard_routes.route_group(OperatorStatus(self._operator), authenticator)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -113,9 +108,6 @@ class EndpointOptions:
         """
         if not self.requested:
             return []
-        from opkit._endpoints.server.listeners import group_by_address
-        from opkit._endpoints.server.routes import HttpEndpoint
-
         with _as_usage_error():
             listeners = group_by_address(
                 HttpEndpoint(one.option, one.address, one.group(provider), one.certificates) for one in self.requested
@@ -234,11 +226,6 @@ def _metrics(address: str | None, certificates: str | None, token_from: str | No
     if token_from is None:
         yield _EnabledEndpoint("--metrics", place, lambda provider: provider.metrics(), tls)
         return
-    from opkit._endpoints.metrics.access import with_authentication
-    from opkit._endpoints.status.authentication import Authenticator
-    from opkit._endpoints.status.token_file import TokenFile
-    from opkit._endpoints.status.token_review import METRICS_URL
-
     token_file = TokenFile(token_from) if token_from != REVIEWED else None
 
     def group(provider: RouteProvider) -> RouteGroup:
@@ -258,13 +245,8 @@ def _metrics_certificates(source: str) -> Path | SSLContext:
         return Path(source)
     if importlib.util.find_spec("cryptography") is None:
         raise ValueError("--metrics-tls auto needs cryptography: run `pip install cryptography`, or name a directory")
-    import cryptography
-
     if int(cryptography.__version__.partition(".")[0]) < 42:
         raise ValueError("--metrics-tls auto needs cryptography 42 or newer: upgrade it, or name a directory")
-    from opkit._core.timing.clock import time_of_day
-    from opkit._endpoints.webhooks import pki
-
     now = time_of_day()
     return pki.tls_context(pki.new_leaf(pki.new_ca(now), ["localhost"], now))
 
@@ -273,8 +255,6 @@ def _triggers(address: str | None, token_file: str | None) -> Iterator[_EnabledE
     if address is not None:
         if token_file is None:
             raise ValueError("--trigger needs --trigger-token FILE: a file with the token that callers have to send")
-        from opkit._endpoints.status.token_file import read_token
-
         token = read_token(token_file)
         yield _EnabledEndpoint(
             "--trigger", parse_address(address, "--trigger"), lambda provider: provider.triggers(token)
@@ -294,16 +274,11 @@ def _web_ui(
             f"--ui {address} is not a loopback address, so it needs authentication: add --ui-token "
             "FILE or --ui-token kubernetes"
         )
-    from opkit._endpoints.status.token_file import read_token
-
     is_reviewed = token_from == REVIEWED
     token = read_token(token_from) if token_from is not None and not is_reviewed else None
     folder = Path(certificates) if certificates is not None else None
 
     def group(provider: RouteProvider) -> RouteGroup:
-        from opkit._endpoints.status.authentication import Authenticator
-        from opkit._endpoints.status.token_review import STATUS_URL
-
         check_token = provider.token_reviewer(STATUS_URL) if is_reviewed else None
         return provider.state(Authenticator(names, token, check_token=check_token, has_tls=folder is not None))
 
@@ -315,8 +290,6 @@ async def open_listeners(listeners: list[Listener]) -> AsyncIterator[None]:
     """Keep the HTTP listeners open until the block ends. Raises `Failure` and `UsageError`."""
     async with contextlib.AsyncExitStack() as stack:
         if listeners:
-            from opkit._endpoints.server import listeners as server
-
             with _as_usage_error():
                 try:
                     await stack.enter_async_context(server.opened(listeners))

@@ -1,7 +1,5 @@
 """Change environment variables temporarily."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Iterator

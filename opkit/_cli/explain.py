@@ -1,7 +1,5 @@
 """Implement `opkit explain`, which shows why an object was or was not reconciled."""
 
-from __future__ import annotations
-
 import contextlib
 import datetime
 import json

@@ -1,7 +1,5 @@
 """Report command errors as one line and an exit status, with a traceback only under `--debug`."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import os

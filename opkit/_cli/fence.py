@@ -1,7 +1,5 @@
 """Implement `opkit fence`, which prints an admission policy that rejects writes from non-leaders."""
 
-from __future__ import annotations
-
 import click
 import yaml
 

@@ -1,7 +1,5 @@
 """Implement `opkit generate`, which writes an operator's manifests and Dockerfile without contacting a cluster."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import click

@@ -1,7 +1,5 @@
 """Implement `opkit init`, which creates a working operator project."""
 
-from __future__ import annotations
-
 import contextlib
 import importlib.util
 import shlex

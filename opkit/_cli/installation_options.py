@@ -4,8 +4,6 @@ Define the options that `opkit generate` and `opkit rbac-check` share: the opera
 Options that `opkit run` also has use the same names.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 import textwrap

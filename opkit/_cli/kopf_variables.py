@@ -5,8 +5,6 @@ The command line and `OPKIT_RUN_*` take precedence. Other names with the prefix,
 called kopf-run, mean nothing to kopf either.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import importlib.machinery

@@ -1,7 +1,5 @@
 """Implement `opkit lease`, which shows the leader or the shard assignment recorded in an operator's Leases."""
 
-from __future__ import annotations
-
 import asyncio
 import datetime
 import json

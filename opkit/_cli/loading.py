@@ -1,7 +1,5 @@
 """Load handlers for a command that only inspects them, and keep their side effects out of its result."""
 
-from __future__ import annotations
-
 import contextlib
 import sys
 from collections.abc import Iterator, Sequence

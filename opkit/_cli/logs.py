@@ -5,8 +5,6 @@ Any record logged during a handler call, also from its threads, gets the object 
 variable. Tracebacks omit opkit's own frames.
 """
 
-from __future__ import annotations
-
 import contextlib
 import copy
 import enum
@@ -18,6 +16,9 @@ import sysconfig
 import traceback
 from pathlib import Path
 from typing import Any
+
+lazy from pythonjsonlogger.core import RESERVED_ATTRS
+lazy from pythonjsonlogger.json import JsonFormatter
 
 from opkit import _tracing
 from opkit._core.safe_text import escape_controls
@@ -220,9 +221,6 @@ def _formatter(
 
 
 def _json_formatter(prefix: bool, reference_key: str, process: int | None) -> UserTracebackFormatter:
-    from pythonjsonlogger.core import RESERVED_ATTRS
-    from pythonjsonlogger.json import JsonFormatter
-
     class Formatter(UserTracebackFormatter, JsonFormatter):
         """Format records as JSON with kopf's keys: message, timestamp, severity, and the `--log-refkey` key."""
 

@@ -1,7 +1,5 @@
 """Parse the values of the namespace options, as click callbacks."""
 
-from __future__ import annotations
-
 import click
 
 from opkit._core.api import namespace_patterns

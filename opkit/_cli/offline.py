@@ -4,8 +4,6 @@ Keep the handlers' own API clients away from any cluster while a command loads t
 Whichever credentials a module loads, it gets placeholders, and each request is refused.
 """
 
-from __future__ import annotations
-
 import collections
 import contextlib
 import os

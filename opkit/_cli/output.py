@@ -1,7 +1,5 @@
 """Print a command's results and messages. Text that can come from a cluster has its control characters escaped."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sys

@@ -1,7 +1,5 @@
 """Read the defaults of `opkit generate`, `check` and `rbac-check` from `[tool.opkit]` in pyproject.toml."""
 
-from __future__ import annotations
-
 import difflib
 import os
 import re
@@ -103,7 +101,7 @@ def _parse(file: Path) -> dict[str, Any]:
     """Return the tables of a TOML file, or none if it is invalid and does not concern opkit."""
     try:
         return tomllib.loads(reader.read_text(file))
-    except (reader.FileError, tomllib.TOMLDecodeError):
+    except reader.FileError, tomllib.TOMLDecodeError:
         if re.search(rb"tool\W+opkit\b", reader.read_bytes(file).replace(b"\0", b"")):  # UTF-16 has NUL bytes
             raise
         return {}

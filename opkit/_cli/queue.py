@@ -1,7 +1,5 @@
 """Implement `opkit queue`, which lists the reconcile requests in a shared work queue (PostgreSQL or Redis)."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Callable, Iterator, Mapping, Sequence

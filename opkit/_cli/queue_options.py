@@ -1,19 +1,18 @@
 """Define the options of `opkit run` and `opkit queue` for a work queue shared through PostgreSQL or Redis."""
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
 from opkit._core.config.settings import Role, Settings
 from opkit.errors import QueueBackendError
+lazy from opkit.shared_queue import QueueBackend, from_url
 
-if TYPE_CHECKING:
-    from opkit.shared_queue import QueueBackend
+# A dataclass evaluates its annotations, so an alias keeps this import lazy.
+type _QueueBackend = QueueBackend
 
 _ROLES = [role.value for role in Role]
 
@@ -22,7 +21,7 @@ _ROLES = [role.value for role in Role]
 class QueueOptions:
     """Store the command-line options for a work queue that several processes share."""
 
-    backend: QueueBackend | None
+    backend: _QueueBackend | None
     role: str | None
 
     def apply(self, settings: Settings) -> None:
@@ -59,8 +58,6 @@ def backend_options(function: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def _from_url(url: str, name: str) -> QueueBackend:
-    from opkit.shared_queue import from_url
-
     try:
         return from_url(url, name=name)
     except QueueBackendError as error:

@@ -1,7 +1,5 @@
 """Implement `opkit rbac-check`, which lists the RBAC permissions that the current credentials lack."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import os

@@ -1,7 +1,5 @@
 """Implement `opkit run`, which runs an operator from handler files until it receives a signal."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses
@@ -11,7 +9,7 @@ import socket
 import sys
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -39,11 +37,14 @@ from opkit._registry.loader.isolation import import_library
 from opkit._runtime.operator import Operator
 from opkit._runtime.watchdog import Watchdog
 from opkit.errors import ApiError, CredentialsError
-
-if TYPE_CHECKING:
-    from opkit._cli.embedded_server import Embedded
-    from opkit._cli.summary import Summary
-    from opkit._cli.until_idle import IdleWatch
+lazy from opkit._cli.embedded_server import Embedded
+lazy from opkit._cli.embedded_webhooks import serving
+lazy from opkit._cli.summary import Summary
+lazy from opkit._cli.supervisor import parent
+lazy from opkit._cli.supervisor.responses import serving_parent
+lazy from opkit._cli.supervisor.supervisor import Supervisor
+lazy from opkit._cli.supervisor.worker import log_lock
+lazy from opkit._cli.until_idle import IdleWatch
 
 logger = get_logger("opkit.run")
 
@@ -271,16 +272,12 @@ def _settings(
 
 
 def _summary() -> Summary:
-    from opkit._cli.summary import Summary
-
     return Summary()
 
 
 def _idle_watch(operator: Operator, summary: Summary | None, timeout: float | None) -> IdleWatch | None:
     if summary is None:
         return None
-    from opkit._cli.until_idle import IdleWatch
-
     return IdleWatch(operator, summary, timeout)
 
 
@@ -314,8 +311,6 @@ def _embedded_server(
         return own_server.for_operator(operator, idle, click.get_current_context().meta[__name__])
     if not operator.plan.has_webhooks:
         return None
-    from opkit._cli.embedded_webhooks import serving
-
     worker = current_worker()
     return serving(operator, Path(kubeconfig), worker.number if worker is not None else 0)
 
@@ -339,8 +334,6 @@ def _run_operator(operator: Operator, idle: IdleWatch | None, servers: _Servers)
 
 
 def _serving_parent(link: socket.socket, operator: Operator) -> contextlib.AbstractAsyncContextManager[None]:
-    from opkit._cli.supervisor.responses import serving_parent
-
     return serving_parent(link, operator)
 
 
@@ -355,9 +348,6 @@ def _run_processes(
 
     `server` takes a function that stops the processes, and returns the embedded API server to run.
     """
-    from opkit._cli.supervisor import parent
-    from opkit._cli.supervisor.supervisor import Supervisor
-    from opkit._cli.supervisor.worker import log_lock
 
     async def main(lock_file: int, sockets: list[socket.socket]) -> int:
         supervisor = Supervisor(count, lock_file, endpoints.port("--trigger"), [one.fileno() for one in sockets])

@@ -4,8 +4,6 @@ Reject the `OPKIT_RUN_*` environment variables that match no option of `opkit ru
 click ignores them, so a misspelled name could leave an operator in all namespaces, or without leader election.
 """
 
-from __future__ import annotations
-
 import difflib
 import os
 import re

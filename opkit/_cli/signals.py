@@ -10,8 +10,6 @@ A forked child inherits the signal handlers and the wakeup descriptor, so a sign
 instead. Signals are therefore blocked during a fork, and the child gets the default handlers.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging
@@ -24,6 +22,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from types import FrameType, TracebackType
 from typing import NoReturn, Protocol
+lazy import multiprocessing
 
 from opkit._core.config.settings import Settings
 from opkit._logging import get_logger
@@ -261,8 +260,6 @@ def exit_for_handover(what: Sequence[str]) -> None:
 
 def _leftovers() -> list[str]:
     """Describe the threads and processes that keep the interpreter from exiting."""
-    import multiprocessing
-
     threads = [one.name for one in threading.enumerate() if not one.daemon and one is not threading.main_thread()]
     # The interpreter joins these at exit, without a timeout.
     processes = [one.name for one in multiprocessing.active_children() if not one.daemon]

@@ -1,7 +1,5 @@
 """Implement `opkit status`, which summarizes a running operator."""
 
-from __future__ import annotations
-
 import datetime
 import json
 from collections.abc import Iterator, Sequence

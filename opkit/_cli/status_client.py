@@ -1,7 +1,5 @@
 """Query the status API of a running operator, by URL or through its Unix socket, using only the standard library."""
 
-from __future__ import annotations
-
 import functools
 import http.client
 import json
@@ -59,7 +57,7 @@ class StatusClient:
                         yield json.loads(line.removeprefix(b"data: "))
             except TimeoutError as error:
                 raise Failure(f"{self._what} stopped responding") from error
-            except (OSError, http.client.HTTPException):
+            except OSError, http.client.HTTPException:
                 return  # the operator has exited
 
     def _request(self, path: tuple[str, ...], query: dict[str, object]) -> http.client.HTTPResponse:
@@ -89,7 +87,7 @@ class StatusClient:
 def _message(body: bytes) -> str:
     try:
         return str(json.loads(body)["message"])
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return ""
 
 

@@ -1,7 +1,5 @@
 """Summarize the handler calls of `opkit run --until-idle`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from opkit._core.reconcile.report import Call, Outcome

@@ -1,7 +1,5 @@
 """Stop `opkit run --until-idle` when everything is reconciled or no more progress is possible."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from opkit._cli.output import echo

@@ -1,7 +1,5 @@
 """Implement `opkit version`."""
 
-from __future__ import annotations
-
 import platform
 
 import click

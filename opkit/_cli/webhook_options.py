@@ -1,7 +1,5 @@
 """Implement the `--webhook` options of `opkit run`. The webhook server is imported only if they are given."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import functools
@@ -11,7 +9,7 @@ import socket
 import ssl
 from collections.abc import AsyncIterator, Callable, Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -19,12 +17,14 @@ from opkit._cli.failure import Failure
 from opkit._cli.supervisor.membership import current_worker
 from opkit._endpoints.server.address import Address, parse_address
 from opkit._logging import get_logger
-
-if TYPE_CHECKING:
-    from opkit._cli.endpoints import EndpointOptions
-    from opkit._endpoints.webhooks.server import Tls
-    from opkit._registry.plan.plan import Plan
-    from opkit._runtime.operator import Operator
+lazy from opkit._cli.endpoints import EndpointOptions
+lazy from opkit._endpoints.server.listeners import Unavailable, bind, load_certificates
+lazy from opkit._endpoints.webhooks import server
+lazy from opkit._endpoints.webhooks.bundles import Service
+lazy from opkit._endpoints.webhooks.rotation import managed_certificate
+lazy from opkit._endpoints.webhooks.server import Tls
+lazy from opkit._registry.plan.plan import Plan
+lazy from opkit._runtime.operator import Operator
 
 logger = get_logger("opkit.run")
 
@@ -45,8 +45,6 @@ class WebhookOptions:
     @contextlib.contextmanager
     def bound(self) -> Iterator[list[socket.socket]]:
         """Yield the listening sockets, which a child process inherits from the supervisor. Raises `Failure`."""
-        from opkit._endpoints.server.listeners import bind
-
         worker = current_worker()
         try:
             sockets = bind(self.address) if worker is None else [socket.socket(fileno=one) for one in worker.webhook]
@@ -58,8 +56,6 @@ class WebhookOptions:
     @contextlib.asynccontextmanager
     async def serving(self, operator: Operator, *, lingers: bool) -> AsyncIterator[None]:
         """Serve the webhooks of the operator that runs in the block; with `lingers`, also briefly after a signal."""
-        from opkit._endpoints.webhooks import server
-
         tls, delay = self._tls(operator), server.SHUTDOWN_DELAY if lingers else 0.0
         with self.bound() as sockets:
             async with server.serving(operator, self.address, sockets, tls, delay):
@@ -67,12 +63,7 @@ class WebhookOptions:
 
     def _tls(self, operator: Operator) -> Tls:
         if not isinstance(self.certificates, Path):
-            from opkit._endpoints.webhooks.bundles import Service
-            from opkit._endpoints.webhooks.rotation import managed_certificate
-
             return functools.partial(managed_certificate, operator, Service(*self.certificates), self.address.host)
-        from opkit._endpoints.server.listeners import Unavailable, load_certificates
-
         try:
             certificates = load_certificates(self.certificates)
         except Unavailable as error:

@@ -1,7 +1,5 @@
 """Check the operator's RBAC permissions with a SelfSubjectAccessReview."""
 
-from __future__ import annotations
-
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource
 

@@ -1,7 +1,5 @@
 """Send authenticated requests to an API server, with retries and credential refresh."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

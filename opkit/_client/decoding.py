@@ -4,8 +4,6 @@ Decode JSON response bodies with msgspec, which is twice as fast as the standard
 Input that it rejects, such as lone surrogates, falls back to the standard library. Watch events are decoded by kopf.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from typing import Any
@@ -24,7 +22,7 @@ def decode(text: bytes) -> Any:
     try:
         try:
             return msgspec.json.decode(text)
-        except (msgspec.DecodeError, ValueError, RecursionError):  # on Python 3.15, json decodes more levels
+        except msgspec.DecodeError, ValueError, RecursionError:  # on Python 3.15, json decodes more levels
             return json.loads(text)
     except RecursionError:
         raise TooDeep from None

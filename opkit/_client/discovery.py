@@ -6,8 +6,6 @@ are common with aggregated APIs, are skipped. Without permission to watch namesp
 used.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

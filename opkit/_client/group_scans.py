@@ -1,7 +1,5 @@
 """Discover the API groups of the kinds that objects name, each in its own task, so that none can delay another."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Collection, Sequence

@@ -5,8 +5,6 @@ A server may return all objects of a resource in one response. Decoding that at 
 block the event loop for seconds.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Any

@@ -4,8 +4,6 @@ Strip `metadata.managedFields` from list responses before decoding them.
 The field is often half of an object's size and is rarely used. Other fields of that name are preserved.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from opkit._client.decoding import decode

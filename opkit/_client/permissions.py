@@ -4,8 +4,6 @@ Add the missing RBAC rule to the message of a 403 error.
 Errors unrelated to RBAC, such as those from quotas, admission webhooks and terminating namespaces, are unchanged.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import re
 from collections.abc import Mapping, Sequence

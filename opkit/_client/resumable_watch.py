@@ -1,7 +1,5 @@
 """Resume the watches of CRDs and namespaces from their last resource version, instead of listing again."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

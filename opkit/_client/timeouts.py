@@ -1,7 +1,5 @@
 """Define the client's default timeouts in seconds, which the simulated network of `opkit.testing` also uses."""
 
-from __future__ import annotations
-
 from typing import Any, NamedTuple
 
 # `settings.kopf.networking` overrides these two. `REQUEST_TIMEOUT` is also kopf's default.

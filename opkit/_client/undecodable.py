@@ -5,8 +5,6 @@ The API server accepts 10,000 levels of nesting, and Python's decoder far fewer.
 invalid UTF-8 or huge integers. A stub has only the object's kind and metadata, and the reason.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

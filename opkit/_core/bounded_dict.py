@@ -1,7 +1,5 @@
 """Limit the memory of entries that are safe to forget."""
 
-from __future__ import annotations
-
 import itertools
 from typing import TypeVar
 

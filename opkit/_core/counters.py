@@ -5,8 +5,6 @@ Counters outlive the components that update them, so recreating a CRD or restart
 runtime decision depends on them.
 """
 
-from __future__ import annotations
-
 import collections
 from bisect import bisect_left, bisect_right
 from collections.abc import Collection, Iterable, Sequence

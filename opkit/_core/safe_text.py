@@ -1,7 +1,5 @@
 """Make URLs and untrusted text safe to print."""
 
-from __future__ import annotations
-
 import re
 
 # C0 and C1 controls except tab and line feed, Unicode line separators, and bidirectional overrides.

@@ -5,8 +5,6 @@ An object is hashed to a shard by an immutable key. `shard_of` finds its shard, 
 shards, and `balanced` computes the next map when members join or leave.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 import json

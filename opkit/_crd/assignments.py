@@ -1,7 +1,5 @@
 """Keep a status model from undoing the run's own writes, except in the fields that the handler has set."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Any
 

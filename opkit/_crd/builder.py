@@ -1,7 +1,5 @@
 """Build a CRD manifest from `opkit.Object` subclasses, one for each API version."""
 
-from __future__ import annotations
-
 import dataclasses
 import re
 from collections.abc import Iterator, Sequence

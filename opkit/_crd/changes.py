@@ -1,7 +1,5 @@
 """Compute the merge patch from a stored spec or status to a model, preserving fields that the model lacks."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Hashable, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """Declare a CRD's printer columns and scale subresource."""
 
-from __future__ import annotations
-
 import dataclasses
 from typing import Any, Literal
 

@@ -1,7 +1,5 @@
 """Find the stored status values that the defaults of an assigned model erase. Import this module lazily."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 from collections.abc import Iterator

@@ -5,8 +5,6 @@ Equal results of two calls prove nothing: `date.today` would freeze the day on w
 variable may hold a password from the environment. So a factory may use only literals and the names of classes.
 """
 
-from __future__ import annotations
-
 import builtins
 import collections
 import datetime

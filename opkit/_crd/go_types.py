@@ -1,7 +1,5 @@
 """Find the Go type behind a model of the `kubernetes` client, which knows more than the model, such as quantities."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Mapping
 

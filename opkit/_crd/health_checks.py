@@ -1,7 +1,5 @@
 """Find what a CRD version lacks for `health=True`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 

@@ -1,7 +1,5 @@
 """Make CEL rules treat a status that has only the health fields as absent."""
 
-from __future__ import annotations
-
 import re
 
 from opkit._core.api.body import Raw

@@ -1,7 +1,5 @@
 """Add the status fields and printer columns of `health=True` to a generated CRD."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from opkit._core.api.health import NOT_OBSERVED, OBSERVED_GENERATION

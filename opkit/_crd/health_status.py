@@ -1,20 +1,16 @@
 """Validate a status whose model need not declare the fields that `health=True` adds."""
 
-from __future__ import annotations
-
 import contextlib
 from typing import Any
 
 from opkit._core.api.health import OBSERVED_GENERATION
+lazy from opkit._crd import models, structural
 
 HEALTH_FIELDS = frozenset({"conditions", OBSERVED_GENERATION})
 
 
 def validate_status(type_: Any, status: Any) -> Any:
     """Validate a status as a type that may forbid the health fields as extra ones. Raises `ModelValidationError`."""
-    # Imported lazily, because they import pydantic.
-    from opkit._crd import models, structural
-
     undeclared: frozenset[str] = frozenset()
     try:
         return models.read(type_, status, "status")

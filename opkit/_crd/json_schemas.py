@@ -1,7 +1,5 @@
 """Generate the JSON schema of a user's type with pydantic, marking the fields that a CRD can't fully express."""
 
-from __future__ import annotations
-
 import datetime
 import functools
 import json

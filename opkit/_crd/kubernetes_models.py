@@ -5,8 +5,6 @@ The client's own validation rejects a field that it doesn't know, and a quantity
 would affect the user's code, so opkit validates with changed copies of their core schemas.
 """
 
-from __future__ import annotations
-
 import datetime
 import functools
 from collections.abc import Callable

@@ -4,8 +4,6 @@ Recognize models of the `kubernetes` and `kubernetes_asyncio` clients and pykube
 The libraries are optional and slow to import, so their classes are recognized by module name.
 """
 
-from __future__ import annotations
-
 import copy
 import re
 import sys

@@ -5,8 +5,6 @@ Keyed lists, sets and defaults are left out on purpose. They would reject or cha
 such as one with a repeated environment variable, which is valid in a Pod.
 """
 
-from __future__ import annotations
-
 import inspect
 from typing import Any
 

@@ -5,8 +5,6 @@ pydantic applies a marker, as in `Annotated[list[Port], opkit.schema.list_map("n
 module does not import pydantic.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable, Mapping
 from typing import Any, TypeVar

@@ -1,7 +1,5 @@
 """Recognize the classes that can describe a spec or status, without importing pydantic."""
 
-from __future__ import annotations
-
 from typing import Any
 
 

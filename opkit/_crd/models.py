@@ -1,7 +1,5 @@
 """Convert between decoded JSON and the user's types with pydantic. Import this module lazily."""
 
-from __future__ import annotations
-
 import collections
 import contextlib
 import dataclasses

@@ -1,7 +1,5 @@
 """Define `Object`, the base class of typed custom resources. Fields such as `spec` are validated on first access."""
 
-from __future__ import annotations
-
 import contextlib
 import copy
 import datetime
@@ -13,6 +11,7 @@ import sys
 import typing
 from collections.abc import Mapping
 from typing import Any, ClassVar, Protocol, TypeVar
+lazy import annotationlib
 
 from opkit._core.api.body import LEAVES, Body, Meta, Raw, clone, reference, without_nulls
 from opkit._core.api.resource import ResourceSelector
@@ -40,6 +39,7 @@ from opkit._crd.write_back.readings import Reading, Readings
 from opkit._crd.write_back.snapshots import take_snapshot
 from opkit._kubemodel.builtin_resources import BUILTIN_RESOURCES
 from opkit.errors import InvalidObject
+lazy from opkit._crd import kubernetes_models, models
 
 T = TypeVar("T", bound="Object")
 
@@ -286,8 +286,6 @@ def _name_object(error: InvalidObject, cls: type, raw: Raw) -> None:
 
 
 def _read_model(cls: type, raw: Raw) -> Any:
-    from opkit._crd import models
-
     wanted = model_resource(cls).api_version
     if (found := raw.get("apiVersion", wanted)) != wanted:
         fix = f"{cls.__name__} describes {wanted}, not {found}; name the resource with that class, too"
@@ -350,9 +348,6 @@ def as_json(value: Any, nulls: bool = False) -> Any:
     is_secret = "pydantic" in sys.modules and hasattr(type(value), "get_secret_value")
     if not is_secret and not is_model(type(value)):
         return value
-    # Imported lazily, because it imports pydantic.
-    from opkit._crd import models
-
     if is_secret:
         return models.reveal_secret(value)
     found = models.written(type(value), value)
@@ -363,8 +358,6 @@ def _library_json(value: Any) -> Any:
     """Serialize a library object, with the fields that its class doesn't know."""
     dumped = library_json(value)
     if is_typed_model(type(value)):
-        from opkit._crd import kubernetes_models
-
         kubernetes_models.complete(dumped, value)
     return dumped
 
@@ -447,8 +440,6 @@ class ObjectField:
 
     def _assign(self, instance: Object, source: _BuiltSource, value: Any) -> None:
         """Set this field of a built object. Raises `ValueError` for an invalid value."""
-        from opkit._crd import models
-
         given = as_json(value)
         readings = source.readings.of(source.raw)
         kept = [reading for reading in readings if reading.part != self.name]
@@ -502,8 +493,6 @@ def _validated_part(type_: Any, source: BodySource, name: str, *, has_health: bo
     if name == "status":
         read = read_proposed_status if source.proposes_status else read_status
         return read(type_, source.raw, has_health=has_health)
-    from opkit._crd import models
-
     value = source.raw.get(name)
     try:
         return models.read(type_, {} if value is None else value, name)
@@ -568,8 +557,6 @@ def _selector_of_class(cls: type) -> ResourceSelector:
 def _annotations(cls: type) -> Mapping[str, Any]:
     """Return a class's own public instance annotations, unevaluated."""
     if sys.version_info >= (3, 14):
-        import annotationlib
-
         # Tolerate forward references.
         found = annotationlib.get_annotations(cls, format=annotationlib.Format.FORWARDREF)
     else:

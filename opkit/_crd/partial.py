@@ -1,7 +1,5 @@
 """Build a model, dataclass or TypedDict field by field, when it fails validation as a whole. Import this lazily."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 from typing import Any

@@ -1,7 +1,5 @@
 """Build the permissive CRDs that a simulated API server uses in place of real ones."""
 
-from __future__ import annotations
-
 from opkit._core.api.body import Raw
 
 _APPROVAL = "api-approved.kubernetes.io"

@@ -4,8 +4,6 @@ Build a model from a stored status that fails validation, by leaving out its inv
 A value that may identify an external resource is never left out, because a handler would create that resource again.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import re
 from collections.abc import Collection, Iterator

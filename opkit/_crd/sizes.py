@@ -1,7 +1,5 @@
 """Measure CRDs, and shorten the descriptions of `kubernetes` models until `kubectl apply` and Helm accept them."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Collection, Mapping, Sequence

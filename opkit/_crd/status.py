@@ -1,7 +1,5 @@
 """Read a stored status so that an invalid one never looks like a new object's, and warn about it once."""
 
-from __future__ import annotations
-
 import threading
 from typing import Any
 
@@ -13,6 +11,7 @@ from opkit._crd.health_status import HEALTH_FIELDS, validate_status
 from opkit._logging import get_logger
 from opkit._redaction.inputs import repeated_inputs, with_inputs
 from opkit.errors import InvalidObject
+lazy from opkit._crd import assignments, models, salvage
 
 logger = get_logger("opkit.objects")
 
@@ -35,16 +34,11 @@ def read_status(type_: Any, raw: Raw, *, has_health: bool = False) -> Any:
     if the status can't be read at all, as when it is not a map. With `has_health`, `observedGeneration` is opkit's
     field, even if the type declares it.
     """
-    # Imported lazily, like `salvage`, because they import pydantic.
-    from opkit._crd import assignments, models
-
     stored = raw.get("status") or {}
     try:
         return assignments.track(validate_status(type_, stored))
     except models.ModelValidationError as error:
         invalid = error
-
-    from opkit._crd import salvage
 
     paths = tuple(dict.fromkeys(path for path, _ in invalid.errors))
     # opkit itself writes these fields to a new object, for example when its first reconcile fails.
@@ -62,8 +56,6 @@ def read_status(type_: Any, raw: Raw, *, has_health: bool = False) -> Any:
 
 def read_proposed_status(type_: Any, raw: Raw, *, has_health: bool = False) -> Any:
     """Return the status that an admission request writes. Raises `InvalidObject` unless it is valid or unwritten."""
-    from opkit._crd import models
-
     proposed = {} if raw.get("status") is None else raw["status"]
     try:
         return validate_status(type_, proposed)

@@ -1,7 +1,5 @@
 """Turn the edits of the model from `patch.edit_status` into merge patches. Import this module lazily."""
 
-from __future__ import annotations
-
 import contextlib
 import copy
 import dataclasses

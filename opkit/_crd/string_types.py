@@ -1,13 +1,13 @@
 """Define model field types for Kubernetes durations and quantities."""
 
-from __future__ import annotations
-
 import datetime
 import decimal
 import operator
 import re
 from collections.abc import Callable
 from typing import Annotated, Any, TypeAlias
+
+lazy from pydantic_core import core_schema
 
 from opkit._core.api import quantities
 from opkit._crd.markers import INT_OR_STRING, JsonSchema
@@ -37,8 +37,6 @@ class _GoDuration:
     """Parse and format a `timedelta` in Go's syntax. pydantic's own formats, such as seconds, are also accepted."""
 
     def __get_pydantic_core_schema__(self, source: Any, handler: Any) -> Any:
-        from pydantic_core import core_schema
-
         written = core_schema.plain_serializer_function_ser_schema(
             format_duration, return_schema=core_schema.str_schema()
         )
@@ -154,8 +152,6 @@ class Quantity(str):
 
     @classmethod
     def __get_pydantic_core_schema__(cls, source: Any, handler: Any) -> Any:
-        from pydantic_core import core_schema
-
         return core_schema.no_info_plain_validator_function(
             cls._read, serialization=core_schema.to_string_ser_schema(when_used="always")
         )

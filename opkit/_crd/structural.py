@@ -5,8 +5,6 @@ A structural schema has one type per value, no references, and `nullable` instea
 is reported as a warning, and a type that can't be expressed as an error.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Hashable, Iterator, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """Cache results by the user's classes. Each test and each simulated restart defines those again."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable
 from typing import TypeVar

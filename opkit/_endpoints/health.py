@@ -8,14 +8,14 @@ ready replica can take over at once. A replica with `--webhook` is instead ready
 routes only to ready pods, and the first list may need conversion.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import datetime
 import enum
 import json
 from collections.abc import Mapping, Set
-from typing import TYPE_CHECKING, Any
+from typing import Any
+
+lazy import aiohttp.web
 
 from opkit._core.api.body import identity
 from opkit._core.config.settings import LeaderElectionMode, Role
@@ -24,11 +24,7 @@ from opkit._endpoints.server.lag import meter
 from opkit._endpoints.server.routes import RouteGroup
 from opkit._leaderelection.state import ElectionState
 from opkit._runtime.cache.reflector import blocking_readiness
-
-if TYPE_CHECKING:
-    import aiohttp.web
-
-    from opkit._runtime.operator import Operator
+lazy from opkit._runtime.operator import Operator
 
 # The event loop lag, in seconds, at which liveness fails. The usual cause is a blocking call in an async handler.
 _MAX_LAG = 5.0
@@ -175,7 +171,6 @@ def _default(value: Any) -> Any:
 
 def route_group(operator: Operator, path: str = "/healthz") -> RouteGroup:
     """Return the liveness route at `path`, and the readiness route at `/readyz`."""
-    import aiohttp.web
 
     async def answer_health(request: aiohttp.web.Request) -> aiohttp.web.Response:
         lag, probes = meter.lag(), await operator.probe()

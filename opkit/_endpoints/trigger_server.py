@@ -5,12 +5,10 @@ The status is 202 if the request was queued, 401 without the token, 404 for an u
 and 503 while the operator cannot accept requests.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hmac
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 import aiohttp
 import aiohttp.web
@@ -21,9 +19,7 @@ from opkit._core.timing.backoff import TokenBucket
 from opkit._core.timing.clock import LoopClock
 from opkit._endpoints.server.routes import RouteGroup
 from opkit.errors import ApiError, NotFound, QueueBackendError
-
-if TYPE_CHECKING:
-    from opkit._runtime.operator import Operator
+lazy from opkit._runtime.operator import Operator
 
 # The rate limit: requests per second, and the burst size.
 _RATE = 50.0
@@ -94,7 +90,7 @@ async def _acknowledge(operator: Operator) -> TriggerResult:
         try:
             async with asyncio.timeout(_STORING):
                 await queue_client.outbox.stored()
-        except (QueueBackendError, TimeoutError):
+        except QueueBackendError, TimeoutError:
             return TriggerResult(503, "cannot store the reconcile request: the shared queue is not responding")
     return TriggerResult(202, "accepted")
 
@@ -144,7 +140,7 @@ async def _forward(request: aiohttp.web.Request, address: str) -> aiohttp.web.Re
         ):
             message = str((await answer.json())["message"])
             return _response(TriggerResult(answer.status, message), int(answer.headers.get("Retry-After", "1")))
-    except (aiohttp.ClientError, OSError, ValueError, KeyError):  # the replica has exited or is stopping
+    except aiohttp.ClientError, OSError, ValueError, KeyError:  # the replica has exited or is stopping
         return _response(TriggerResult(503, "the replica that the object is assigned to is not responding"))
 
 

@@ -1,7 +1,5 @@
 """Find a project's CRD files, for the `event_injector` test fixture, `opkit check` and `opkit generate`."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Callable, Iterable, Iterator
@@ -126,7 +124,7 @@ def _documents(file: Path, warn: Warn, *, is_named: bool = False) -> Iterator[An
     """
     try:
         text = reader.read_text(file)
-    except (OSError, reader.FileError):
+    except OSError, reader.FileError:
         try:
             # Unlike `read_text`, this accepts a comment in a legacy encoding.
             yield from reader.read_documents(file)

@@ -1,7 +1,5 @@
 """Recognize the CRDs that any release of `opkit generate` has written."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from opkit._core.api.body import Raw
@@ -27,5 +25,5 @@ def is_generated(file: Path, crd: Raw) -> bool:
             return True
     try:
         return reader.read_text(file).startswith(_FIRST_LINES)
-    except (OSError, reader.FileError):
+    except OSError, reader.FileError:
         return False

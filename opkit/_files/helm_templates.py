@@ -4,8 +4,6 @@ Read a CRD from a Helm template without Helm, if the chart's values don't affect
 Conditions are taken as true. Templated labels, annotations and conversion settings are left out.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

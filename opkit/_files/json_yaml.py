@@ -5,8 +5,6 @@ Where YAML parsers differ, this one follows kubectl: `=`, `22:22` and dates are 
 `017` and `0o17` are octal, `1.0` is an integer, and keys are strings. Unknown tags are rejected.
 """
 
-from __future__ import annotations
-
 import base64
 import itertools
 import json
@@ -66,7 +64,7 @@ def load_all(text: str, *, allow_duplicate_keys: bool = False, unique_keys: Coll
     duplicates: list[str] | None = [] if allow_duplicate_keys else None
     try:
         return list(_Reader(text, aliases=True, duplicates=duplicates, unique_keys=unique_keys).documents())
-    except (yaml.scanner.ScannerError, yaml.parser.ParserError):
+    except yaml.scanner.ScannerError, yaml.parser.ParserError:
         if re.match(r'\s*{\s*"', text) and "\n---" not in text:
             json.loads(text)  # its error points at the mistake, which YAML may read past
         raise

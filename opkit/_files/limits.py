@@ -1,7 +1,5 @@
 """Define the limits on files and request bodies. docs/reference/limitations.md explains them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 MIB = 1024 * 1024

@@ -1,7 +1,5 @@
 """Turn YAML and JSON documents into the Kubernetes objects that they describe."""
 
-from __future__ import annotations
-
 import functools
 import json
 from typing import Any

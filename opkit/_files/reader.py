@@ -4,8 +4,6 @@ Read the files that users provide: manifests, kubeconfigs, tokens and certificat
 A file that is missing or unreadable raises `OSError`. Invalid content raises `FileError`.
 """
 
-from __future__ import annotations
-
 import codecs
 import json
 import os
@@ -13,7 +11,10 @@ import re
 from collections.abc import Collection
 from typing import Any
 
+lazy import yaml
+
 from opkit._files import limits
+lazy from opkit._files import json_yaml
 
 # UTF-32 comes first, because its little-endian mark starts with that of UTF-16.
 _ENCODINGS = (
@@ -92,11 +93,6 @@ def parse_documents(
     unique_keys: Collection[str] = (),
 ) -> list[Any]:
     """Parse the JSON or YAML documents in `text`. Errors name `path`, and count lines from `first_line`."""
-    # Imported here, because reading a token needs no YAML parser.
-    import yaml
-
-    from opkit._files import json_yaml
-
     try:
         return json_yaml.load_all(text, allow_duplicate_keys=allow_duplicate_keys, unique_keys=unique_keys)
     except limits.LimitError as error:
@@ -108,7 +104,7 @@ def parse_documents(
     except yaml.MarkedYAMLError as error:
         line = first_line + (error.problem_mark.line if error.problem_mark else 0)
         message = f"{path}:{line}: not YAML: {json_yaml.describe(error)}"
-    except (yaml.YAMLError, ValueError):
+    except yaml.YAMLError, ValueError:
         control = re.search("[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x84\x86-\x9f\ufffe\uffff]", text)
         line = first_line + text.count("\n", 0, control.start() if control else 0)
         message = f"{path}:{line}: not YAML: it contains an invalid character; remove or escape it"

@@ -4,8 +4,6 @@ Describe what Kubernetes releases serve, and what they send to admission webhook
 The facts include what was removed after 1.20. `tests/e2e/kube/test_builtin_api.py` compares them with a real server.
 """
 
-from __future__ import annotations
-
 import functools
 import re
 

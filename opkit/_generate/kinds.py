@@ -5,8 +5,6 @@ No server is contacted. A custom resource with neither an `@opkit.resource` clas
 group and plural, and is assumed to be namespaced.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterable, Iterator
 from pathlib import Path
@@ -164,5 +162,5 @@ def kinds_in_files(crds: Iterable[tuple[Path, Raw]], warn: Warn) -> Iterator[Rba
         if is_complete and str(crd.get("apiVersion")).startswith("apiextensions.k8s.io/"):
             try:
                 yield kind_of(crd, is_external=True)
-            except (KeyError, TypeError, AttributeError):
+            except KeyError, TypeError, AttributeError:
                 warn(f"Ignoring a CRD: {file}: it needs spec.group, spec.names and spec.scope")

@@ -4,8 +4,6 @@ List the built-in resources of the Kubernetes releases since 1.20.
 `tests/e2e/kube/test_builtin_api.py` compares the list with a real server.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 # Each group is followed by its resources: plural, kind, versions, flags and short names. `-` stands for none.

@@ -6,8 +6,6 @@ raises `DecodeError` for a value of the wrong type, but does no other validation
 use.
 """
 
-from __future__ import annotations
-
 import base64
 import functools
 import json

@@ -5,8 +5,6 @@ Define the default values of built-in kinds, by Go type.
 nested values are defaulted.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from typing import Any

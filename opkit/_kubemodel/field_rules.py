@@ -1,7 +1,5 @@
 """Derive the merge strategy of each field from a CRD schema or a built-in type."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Mapping
 from typing import Any, Protocol

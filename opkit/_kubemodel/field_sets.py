@@ -4,8 +4,6 @@ Read and combine the FieldsV1 trees in `metadata.managedFields`.
 In a tree, `f:name` is a field, `k:{...}` an item of a keyed list, `v:...` a value in a set, and `.` the node itself.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Hashable, Iterable, Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Find the values that a Go type can't decode. For a bad quantity, time or base64, the API server names no field."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Remove the nulls of a manifest that stand for unset fields, and keep those that the API server stores as values."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Normalize the numbers in custom objects."""
 
-from __future__ import annotations
-
 MIN_INT64, MAX_INT64 = -(2**63), 2**63 - 1
 # Above this, floats can't represent every integer, so none is accepted as an integer.
 MAX_SAFE_INTEGER = 2.0**53 - 1

@@ -1,7 +1,5 @@
 """Normalize times and base64 values as kube-apiserver does. Errors are `ValueError` with Go's wording."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 import datetime
@@ -73,7 +71,7 @@ def normalize_base64(text: str) -> str:
     plain = text.replace("\n", "").replace("\r", "")
     try:
         base64.b64decode(plain, validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         # Report the first invalid character, or else the incomplete group.
         found = (index for index, letter in enumerate(text) if letter not in _ALPHABET)
         at = next(found, len(text) // 4 * 4)

@@ -1,7 +1,5 @@
 """Prune, default and traverse objects according to a structural schema."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 

@@ -4,8 +4,6 @@ Look up the fields, encodings and merge rules of the Go types of built-in kinds.
 The data is in `types.json`, which `tests/e2e/kube/builtin_types/make.py` generates. Each type is decoded on first use.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 import json

@@ -1,7 +1,5 @@
 """Run a user-supplied leader elector (`settings.leader_election.elector`) in place of the Lease-based one."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable, Collection

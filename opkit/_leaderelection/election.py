@@ -5,8 +5,6 @@ The election has its own connection and, in production, its own thread, so a han
 event loop does not lose the Lease. Renewals stop if that loop stalls for longer than `leader_election.max_loop_block`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

@@ -5,8 +5,6 @@ The loop sends the elector's Lease requests, passes it the watched Leases, and r
 makes no election decisions, and may run in another event loop than the operator's.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

@@ -5,8 +5,6 @@ An elector does no I/O. It receives the time and API responses, and returns Leas
 `lease_lock` (single leader) and `shard_elector` (sharded replicas) implement it, and `election_loop` drives it.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import datetime
 import math

@@ -8,8 +8,6 @@ policies when the last policy that reads them is deleted. A new policy then reje
 restarts.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 from opkit._core.api.protocol import ClusterApi

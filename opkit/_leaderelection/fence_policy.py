@@ -5,8 +5,6 @@ It covers the one case that a process can't detect itself: being suspended betwe
 request.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import json
 from collections.abc import Sequence

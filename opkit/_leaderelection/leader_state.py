@@ -6,20 +6,16 @@ overdue. Reconciles start and writes are sent only while `LeaderState.is_held` i
 process that was suspended rejects its next write even before the election has noticed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import enum
 import math
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from opkit._core.counters import LeaseCounters
 from opkit.errors import ApiError, not_leading
-
-if TYPE_CHECKING:
-    from opkit._leaderelection.shard_ownership import ShardOwnership
+lazy from opkit._leaderelection.shard_ownership import ShardOwnership
 
 _ALWAYS = math.inf
 

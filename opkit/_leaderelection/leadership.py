@@ -1,16 +1,12 @@
 """Define the public snapshot of a replica's leader election state."""
 
-from __future__ import annotations
-
 import dataclasses
 import math
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from opkit._core.config.settings import LeaderElectionMode
 from opkit._leaderelection.state import ElectionState
-
-if TYPE_CHECKING:
-    from opkit._leaderelection.elector import ElectionStatus
+lazy from opkit._leaderelection.elector import ElectionStatus
 
 
 @dataclasses.dataclass(unsafe_hash=True, slots=True)

@@ -18,8 +18,6 @@ A replica that is not ready acquires the Lease later than a ready one would. If 
 annotation, and stops renewing once a ready standby has asked for the Lease in another.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import datetime
 import math

@@ -1,7 +1,5 @@
 """Read and write the Lease labels and annotations through which sharded replicas communicate."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Collection, Mapping
 

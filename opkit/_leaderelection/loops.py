@@ -5,8 +5,6 @@ In production, the election has its own thread, so that a blocked operator keeps
 election shares the operator's loop.
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Callable, Coroutine

@@ -4,8 +4,6 @@ Track the observed state of one Lease, and compute when it can be acquired.
 Expiry is measured on our own clock, from the time when we saw the Lease change, so clock skew does not matter.
 """
 
-from __future__ import annotations
-
 import math
 import random
 

@@ -4,8 +4,6 @@ Summarize an election from its Leases alone, for `opkit lease` and other externa
 Replicas are identified by their pod names. Never base decisions on the ages here: they compare two machines' clocks.
 """
 
-from __future__ import annotations
-
 import datetime
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
@@ -48,7 +46,7 @@ def _holder_summary(lease: Raw, now: datetime.datetime) -> dict[str, Any]:
 def _age(stamp: str | None, now: datetime.datetime) -> float | None:
     try:
         return max((now - datetime.datetime.fromisoformat(stamp or "")).total_seconds(), 0.0)
-    except (ValueError, TypeError):  # missing or malformed
+    except ValueError, TypeError:  # missing or malformed
         return None
 
 

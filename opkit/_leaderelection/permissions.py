@@ -1,7 +1,5 @@
 """Check the RBAC permissions on Leases before joining an election."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from opkit._client.access_review import is_allowed

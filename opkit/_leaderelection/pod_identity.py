@@ -1,7 +1,5 @@
 """Identify this process to other replicas, from the environment variables of its pod."""
 
-from __future__ import annotations
-
 import dataclasses
 import os
 import random

@@ -4,8 +4,6 @@ Read and write the holder record in a Lease's spec.
 Timestamps stay strings. They come from other clocks, so they are only compared for equality.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import datetime
 

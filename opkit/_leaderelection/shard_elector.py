@@ -21,8 +21,6 @@ killed at once, the map stays and a single leader waits, because it can't know t
 `kubectl delete lease -l opkit/ring=NAME`. New sharded replicas recover without this step.
 """
 
-from __future__ import annotations
-
 import datetime
 import math
 import random

@@ -4,8 +4,6 @@ Determine whether this replica owns an object when sharding is enabled.
 Ownership is checked before an event is filtered, and again when a reconcile starts.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 from collections.abc import Callable, Mapping

@@ -1,7 +1,5 @@
 """Define the election states, in a module that is cheap to import for operators without an election."""
 
-from __future__ import annotations
-
 import enum
 
 

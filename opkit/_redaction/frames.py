@@ -5,8 +5,6 @@ Each such frame is replaced by an empty one with the same file, function and lin
 it fails for a running frame, and closes a suspended coroutine.
 """
 
-from __future__ import annotations
-
 import ast
 import functools
 import inspect

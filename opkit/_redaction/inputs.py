@@ -1,7 +1,5 @@
 """Find the input values that the messages of validation errors repeat, without importing pydantic."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import traceback

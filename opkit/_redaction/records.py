@@ -1,7 +1,5 @@
 """Remove the inputs of validation errors and opkit's variables from log records, before a logging handler gets them."""
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import types

@@ -1,7 +1,5 @@
 """Remove the input values of validation errors from text that is about to be printed or stored."""
 
-from __future__ import annotations
-
 import contextlib
 import contextvars
 import re

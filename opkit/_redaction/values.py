@@ -1,7 +1,5 @@
 """Find known values in a text, and replace them, in linear time."""
 
-from __future__ import annotations
-
 import functools
 import json
 import re

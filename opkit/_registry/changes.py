@@ -1,7 +1,5 @@
 """Track the declarations that a registry has received since it was last compiled."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from opkit._registry.declarations.declarations import ClassDeclaration, Declaration, KopfDeclaration, Mistake

@@ -5,13 +5,12 @@ Each decorator records its arguments and source location, and returns the functi
 nothing here: the compiler reports all problems together.
 """
 
-from __future__ import annotations
-
 import datetime
 import functools
 import inspect
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
+from typing import Any, ParamSpec, TypeVar
+lazy import difflib
 
 from opkit._core.api.selector import AnyLabelSelector
 from opkit._core.api.watch import Watch
@@ -40,9 +39,7 @@ from opkit._registry.declarations.declarations import (
 )
 from opkit._registry.predicates.expressions import Filter, FilterKind
 from opkit._registry.registry import Registry, default_registry
-
-if TYPE_CHECKING:
-    from opkit._crd.columns import Column, Scale
+lazy from opkit._crd.columns import Column, Scale
 
 T = TypeVar("T", bound=type[Object])
 
@@ -99,9 +96,10 @@ _EXAMPLES = {
 
 def recording_mistakes(decorator: Callable[P, R]) -> Callable[P, R]:
     """Wrap a decorator so that an invalid call is recorded as a problem instead of failing the import."""
-    parameters = inspect.signature(decorator).parameters
-    options = [name for name, parameter in parameters.items() if parameter.kind is parameter.KEYWORD_ONLY]
-    takes_resource = len(options) < len(parameters)
+    # `inspect.signature` would evaluate the annotations, and so import pydantic.
+    code = decorator.__code__
+    options = list(code.co_varnames[code.co_argcount : code.co_argcount + code.co_kwonlyargcount])
+    takes_resource = bool(code.co_argcount or code.co_flags & inspect.CO_VARARGS)
     example = _EXAMPLES.get(decorator.__name__, "('example.com', 'v1', 'webapps')" if takes_resource else "()")
     takes_classes = takes_resource and decorator.__name__ != "resource"  # @opkit.resource decorates a class
 
@@ -525,8 +523,6 @@ def _mistake(registry: Registry, message: str) -> None:
 
 def _unknown_option(decorator: str, name: str, options: list[str]) -> str:
     message = f"@opkit.{decorator} has no option {name!r}"
-    import difflib  # only needed for invalid calls
-
     close = difflib.get_close_matches(name, options, n=1)
     if decorator in ("reconcile", "secondary", "references") and name in (
         "label_selector",

@@ -1,7 +1,5 @@
 """Store an operator's decorated handlers in order, and compile them into a `Plan`."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 

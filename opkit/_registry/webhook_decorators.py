@@ -1,7 +1,5 @@
 """Define the public decorators for admission and conversion webhooks."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Literal
 

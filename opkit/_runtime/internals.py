@@ -1,22 +1,17 @@
 """Give the endpoints and the test tools read access to a running operator, outside its public API."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Collection
-from typing import TYPE_CHECKING
 
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.config.switches import Switches
 from opkit._crd.objects import resource_args_of
-
-if TYPE_CHECKING:
-    from opkit._core.counters import Counters
-    from opkit._runtime.kopf.host import KopfHost
-    from opkit._runtime.manager.manager import Manager
-    from opkit._runtime.manager.served_resource import ServedResource
-    from opkit._runtime.webhooks.host import WebhookHost
-    from opkit._sharedqueue.queue_client import QueueClient
+lazy from opkit._core.counters import Counters
+lazy from opkit._runtime.kopf.host import KopfHost
+lazy from opkit._runtime.manager.manager import Manager
+lazy from opkit._runtime.manager.served_resource import ServedResource
+lazy from opkit._runtime.webhooks.host import WebhookHost
+lazy from opkit._sharedqueue.queue_client import QueueClient
 
 ResourceName = str | Collection[str] | type
 """A resource as decorators name it: a string such as `"deployments.apps"`, a tuple of its parts, or a typed class."""

@@ -1,7 +1,5 @@
 """Warn about the decorators that run after an operator has compiled its handlers, because they have no effect on it."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Iterator

@@ -4,15 +4,13 @@ Provide `Operator`, which runs an operator inside a Python program.
 API clients and leader election are imported lazily, so that commands that never connect don't load them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses
 import random
 from collections.abc import AsyncIterator, Callable, Collection, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, TypeVar
 
 from opkit import _kopf_version as kopf_version
 from opkit import _tracing
@@ -43,14 +41,21 @@ from opkit._runtime.manager.served_resource import ServedResource
 from opkit._runtime.manager.watches import Watches
 from opkit._runtime.observers.observer import GuardedObserver, Observer, Observers
 from opkit._workqueue.requests import Request
+lazy from opkit._client.injected.clients import OnWrite, close_clients, make_client
+lazy from opkit._client.injected.defaults import configure_defaults
+lazy from opkit._client.injected.timeouts import add_timeouts
+lazy from opkit._client.injected.writes import ClientWrite
+lazy from opkit._client.remote import RemoteCluster
+lazy from opkit._core.sharding import ShardMember
+lazy from opkit._leaderelection.custom import CustomElection, SharderElector
+lazy from opkit._leaderelection.election import Candidate, Election, LeaseElection
+lazy from opkit._leaderelection.loops import OwnThread, SameLoop
+lazy from opkit._leaderelection.pod_identity import PodIdentity
+lazy from opkit._leaderelection.shard_ownership import Shards
+lazy from opkit._runtime.webhooks.host import WebhookHost
 
-if TYPE_CHECKING:
-    from opkit._client.injected.clients import OnWrite
-    from opkit._client.injected.writes import ClientWrite
-    from opkit._client.remote import RemoteCluster
-    from opkit._core.sharding import ShardMember
-    from opkit._leaderelection.election import Election
-    from opkit._leaderelection.pod_identity import PodIdentity
+# A dataclass evaluates its annotations, so an alias keeps this import lazy.
+type _PodIdentity = PodIdentity
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -63,7 +68,7 @@ class Overrides:
     """The clients to give handlers that take a `kubernetes` or pykube client, by library name."""
     kubeconfig: str | Path | None = None
     context: str | None = None
-    pod_identity: PodIdentity | None = None
+    pod_identity: _PodIdentity | None = None
 
 
 class Connections:
@@ -87,9 +92,6 @@ class Connections:
         if self._given.cluster is not None:
             yield self._given.cluster
             return
-        from opkit._client.injected.clients import close_clients, make_client
-        from opkit._client.injected.timeouts import add_timeouts
-
         fence = leader_state.check if leader_state.is_elected else None
         async with self._opened(settings, on_attempt=self._counters.requests.count, fence=fence) as cluster:
             # Import only the clients that handlers request, because they are large.
@@ -103,8 +105,6 @@ class Connections:
                 for library, client in self._clients.items():
                     add_timeouts(library, client, settings)
             if self._internals.kopf is not None:
-                from opkit._client.injected.defaults import configure_defaults
-
                 is_named = self._given.kubeconfig is not None or self._given.context is not None
                 configure_defaults(cluster.credentials(), replace=is_named or not self._logins())
             try:
@@ -120,8 +120,6 @@ class Connections:
 
     @contextlib.asynccontextmanager
     async def _opened(self, settings: Settings, **options: Any) -> AsyncIterator[RemoteCluster]:
-        from opkit._client.remote import RemoteCluster
-
         cluster = RemoteCluster(
             settings=settings.touched_kopf,
             logins=self._logins(),
@@ -158,13 +156,6 @@ class Connections:
 
     def elect(self, settings: Settings, leading: LeadershipManager) -> Election:
         """Join the leader election that the settings configure. Call it in the operator's event loop."""
-        # Imported lazily, because most operators have no election.
-        from opkit._leaderelection.custom import CustomElection, SharderElector
-        from opkit._leaderelection.election import Candidate, LeaseElection
-        from opkit._leaderelection.loops import OwnThread, SameLoop
-        from opkit._leaderelection.pod_identity import PodIdentity
-        from opkit._leaderelection.shard_ownership import Shards
-
         election = settings.leader_election
         elector = election.elector if election.mode is LeaderElectionMode.CUSTOM else None
         if election.mode is LeaderElectionMode.SHARDED and not isinstance(election.sharding, Shards | None):
@@ -317,8 +308,6 @@ class Operator:
         )
         self._internals = Internals(counters)
         if self.plan.has_webhooks:
-            from opkit._runtime.webhooks.host import WebhookHost
-
             self._internals.webhooks = WebhookHost(self.plan)
         self._make_invoker = make_invoker
         self._loop: asyncio.AbstractEventLoop | None = None

@@ -5,8 +5,6 @@ A thread can't be cancelled, so its work belongs to the handler call that starte
 5.11). No pool is shared in a way that lets one hanging function delay another kind, a probe or opkit itself.
 """
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 import contextlib

@@ -5,8 +5,6 @@ The watchdog runs in its own thread. If the loop stays blocked beyond a timeout 
 which exits the process. It uses real time, so only the command line starts it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

@@ -7,8 +7,6 @@ reserves their objects for a limited time. All times are seconds from the moment
 server's clock, because the clocks of clients may differ by minutes.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple, Protocol

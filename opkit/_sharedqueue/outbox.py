@@ -6,8 +6,6 @@ one is in flight, so a single update is not delayed and many are cheap. During a
 entries for the same object are merged.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

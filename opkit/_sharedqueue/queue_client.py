@@ -5,8 +5,6 @@ A claim reserves an object for one worker until it expires. If claims can't be e
 and reconciles are cancelled before another worker can take over.
 """
 
-from __future__ import annotations
-
 import asyncio
 import collections
 import contextlib

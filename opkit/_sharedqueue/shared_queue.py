@@ -6,8 +6,6 @@ a few round trips; a larger buffer would starve other workers. Each priority has
 not wait for prefetched low-priority entries, and a flood of changes does not hide those.
 """
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 from collections.abc import Callable, Iterator, Sequence

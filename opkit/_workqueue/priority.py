@@ -4,8 +4,6 @@ Divide a kind's concurrency slots between high-priority and low-priority reconci
 A request has low priority if `Request.low_priority` is set. See rules 4.10 and 5.10 in the specification.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from opkit._workqueue.requests import Request

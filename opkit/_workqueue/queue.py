@@ -2,8 +2,6 @@
 Define the `Queue` protocol and its in-memory implementation, which keep one reconcile request per object, by due time.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import enum
 import heapq

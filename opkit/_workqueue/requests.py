@@ -1,7 +1,5 @@
 """Define `Request`, a queued request to reconcile an object, and the rule for merging two requests for one object."""
 
-from __future__ import annotations
-
 import dataclasses
 import math
 

@@ -38,8 +38,6 @@ def is_public(body):
 # This must stay a package: the former distribution `opkit` installed one here, which pip leaves in place and which
 # would hide a module of the same name.
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, TypeVar, overload
 

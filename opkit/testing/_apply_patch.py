@@ -1,7 +1,5 @@
 """Compute the patch with which a test's `apply` updates an object, as a client-side `kubectl apply` does."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from opkit._apiserver.kinds.kind import Endpoint

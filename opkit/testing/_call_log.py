@@ -1,7 +1,5 @@
 """Let a test declare that a list in its fake records calls, and not resources."""
 
-from __future__ import annotations
-
 from typing import TypeVar
 
 T = TypeVar("T")

@@ -1,7 +1,5 @@
 """Find the line of the user's code that has caused a request or a connection, for error messages."""
 
-from __future__ import annotations
-
 import contextvars
 import itertools
 import os

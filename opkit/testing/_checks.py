@@ -1,7 +1,5 @@
 """Implement the injector's methods `check_idempotent`, `check_converges` and `check_schema`."""
 
-from __future__ import annotations
-
 import contextlib
 import datetime
 import functools
@@ -24,6 +22,7 @@ from opkit.testing._recorder import Recorder
 from opkit.testing._references import Reference
 from opkit.testing._sources import HandlerModules
 from opkit.testing._virtual_time import VirtualLoop
+lazy from opkit.testing._schema_check.check import check_schema as run_check
 
 
 class Checkable(Replayable, Protocol):
@@ -123,7 +122,6 @@ def check_converges(op: Checkable, ignore: Collection[str]) -> None:
 
 def check_schema(op: Checkable, example: Manifests, ignore: Collection[str], allow: Collection[str], limit: int) -> str:
     """Try the variants of an example in replays of the test, and return the report."""
-    from opkit.testing._schema_check.check import check_schema as run_check
 
     @contextlib.contextmanager
     def replay(variation_seed: int) -> Iterator[tuple[Harness, Callable[[float, bool], bool]]]:

@@ -5,8 +5,6 @@ Writes are validated and admitted as by the API server. The operator sees them w
 `advance` or `settle`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import datetime

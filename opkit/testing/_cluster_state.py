@@ -1,7 +1,5 @@
 """Compare the states of two simulated clusters, apart from the values that differ between any two runs of a test."""
 
-from __future__ import annotations
-
 import collections
 import re
 import reprlib

@@ -6,8 +6,6 @@ run, a new metric therefore replaces the same metric of an earlier simulated pro
 process still fails, as it does in production.
 """
 
-from __future__ import annotations
-
 import contextlib
 import contextvars
 import dataclasses

@@ -1,12 +1,10 @@
 """Connect a simulated operator process to the simulated API server."""
 
-from __future__ import annotations
-
 import asyncio
 import builtins
 import contextlib
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, TypeVar
 
 from opkit._apiserver.cluster import NOTHING_SENT, Sent, SimulatedCluster
 from opkit._apiserver.faults import Fault
@@ -21,10 +19,9 @@ from opkit.errors import ApiError
 from opkit.testing._guesses import PlaceholderCrds
 from opkit.testing._request_attributes import Attributes, of_call, selected_name
 from opkit.testing._usage import REQUESTS
-
-if TYPE_CHECKING:
-    from opkit.testing._http.messages import Response
-    from opkit.testing._rbac.authorizer import Authorizer
+lazy from opkit.testing._http import client
+lazy from opkit.testing._http.messages import Response
+lazy from opkit.testing._rbac.authorizer import Authorizer
 
 T = TypeVar("T")
 
@@ -130,8 +127,6 @@ class ProcessConnection(SimulatedCluster):
         takes_turns: bool = False,
     ) -> Response:
         """Send one of kopf's HTTP requests, once, and return the response. Raises `ApiError`."""
-        from opkit.testing._http import client  # imports aiohttp, which only such operators need
-
         headers = {"Content-Type": media_type, "User-Agent": user_agent or "opkit"}
         return await client.request(self, method, path, payload, params, headers, total)
 

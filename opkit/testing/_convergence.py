@@ -5,8 +5,6 @@ The test's calls to its `FakeEventInjector` are recorded as steps. For each step
 new operator and cluster, with the operator killed after that step. Injected faults are not replayed.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import functools

@@ -1,7 +1,5 @@
 """Install a test's CRDs: those of `@opkit.resource` classes, those that it names, and those beside the handlers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 

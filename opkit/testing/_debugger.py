@@ -1,7 +1,5 @@
 """Detect that a debugger has stopped a thread, so that no real-time limit expires meanwhile."""
 
-from __future__ import annotations
-
 import sys
 import traceback
 from types import FrameType

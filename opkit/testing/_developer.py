@@ -1,7 +1,5 @@
 """Remember the developer's kubeconfig, as it was before any test changed the environment."""
 
-from __future__ import annotations
-
 import os
 
 

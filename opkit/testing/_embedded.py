@@ -1,7 +1,5 @@
 """Run the embedded API server in a background thread, so that a test can use blocking clients."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import threading

@@ -1,7 +1,5 @@
 """Define the errors with which opkit itself fails a test, for example when a handler leaves asyncio tasks running."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from opkit.errors import OpkitError

@@ -1,7 +1,5 @@
 """Find a test's mocks and fakes, and read and replace the calls that they have recorded."""
 
-from __future__ import annotations
-
 import collections
 import contextlib
 import dataclasses

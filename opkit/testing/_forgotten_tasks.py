@@ -4,8 +4,6 @@ Find the tasks that handlers have started, that have crashed, and that nothing a
 asyncio reports such a task only when it is destroyed, which depends on the garbage collector.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import contextvars

@@ -1,7 +1,5 @@
 """Let a test pause a reconcile just before its handler is called."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any, TypeVar

@@ -6,8 +6,6 @@ decorator may omit the group and the version. The CRD is therefore corrected whe
 exact names, and replaced when the real CRD is created.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from typing import TypeVar

@@ -1,7 +1,5 @@
 """Provide the setup, error collection and teardown that `FakeEventInjector` and `ReplicaGroup` share."""
 
-from __future__ import annotations
-
 import abc
 import asyncio
 import contextlib
@@ -10,7 +8,7 @@ import functools
 import random
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, TypeVar
 
 from opkit._apiserver.store import ClusterStore
 from opkit._apiserver.webhooks.exchange import Call, Exchange, Outcome
@@ -35,9 +33,10 @@ from opkit.testing._sources import HandlerModules, Handlers, Paths, locate, reje
 from opkit.testing._virtual_time import VirtualLoop
 from opkit.testing._wall_clock import START
 from opkit.testing._webhooks import WebhookControls, WebhookTransport
-
-if TYPE_CHECKING:
-    from opkit.testing._rbac.authorizer import Authorizer
+lazy from opkit.testing._kopf import KopfGlobals
+lazy from opkit.testing._rbac.authorizer import Authorizer
+lazy from opkit.testing._rbac.roles import GeneratedRoles
+lazy from opkit.testing._real_io.loop import RealIOLoop
 
 T = TypeVar("T")
 
@@ -111,8 +110,6 @@ class Harness(Records, abc.ABC):
             self._code.redirect.takes_all = bool(self._plan.kopf_handlers)
             self._kopf: Callable[[], contextlib.AbstractContextManager[None]] = contextlib.nullcontext
             if self._plan.kopf_handlers:
-                from opkit.testing._kopf import KopfGlobals
-
                 self._kopf = KopfGlobals(self._running_process).replaced
             super().__init__(store, self._plan, Recorder(now))
             define(store, self._plan, self._crds, self._code.folders, named_resources(self._plan))
@@ -125,10 +122,6 @@ class Harness(Records, abc.ABC):
 
     def _enable_rbac(self) -> Authorizer:
         """Limit the operator to the namespaces of its generated roles, and return their authorizer."""
-        # Imported lazily, because they load much of `opkit generate`.
-        from opkit.testing._rbac.authorizer import Authorizer
-        from opkit.testing._rbac.roles import GeneratedRoles
-
         roles = GeneratedRoles(self._plan, self.store, self._code.folders, self._namespaces)
         self._namespaces = roles.namespaces
         authorizer = Authorizer(roles, self.store)
@@ -222,8 +215,6 @@ class Harness(Records, abc.ABC):
         intercept_shutdown()
         loop: VirtualLoop
         if self._real_io:
-            from opkit.testing._real_io.loop import RealIOLoop
-
             loop = RealIOLoop(seed, self._real_timeout, self._remote_hosts)
         else:
             loop = LoopWithoutSockets(seed, self._real_timeout)

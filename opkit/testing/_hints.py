@@ -1,7 +1,5 @@
 """Suggest `real_io` or `load_once` when a test fails in a way that one of them may prevent."""
 
-from __future__ import annotations
-
 import asyncio
 import traceback
 from collections.abc import Iterable, Iterator, Mapping, Sequence

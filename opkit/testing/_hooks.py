@@ -1,7 +1,5 @@
 """Define the interface through which the fault search follows and alters a test's use of its injector."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable, Collection, Mapping
 from typing import Any, TypeVar

@@ -1,7 +1,5 @@
 """Report the paths in a check's `ignore` that match nothing, which are usually misspelled."""
 
-from __future__ import annotations
-
 import difflib
 import itertools
 from collections.abc import Iterable, Sequence

@@ -9,8 +9,6 @@ Run unmodified handlers in the real operator code, against a simulated API serve
     Harness         setup, errors and teardown      the constructor's options, _code, history
 """
 
-from __future__ import annotations
-
 import contextlib
 import contextvars
 import datetime
@@ -42,6 +40,7 @@ from opkit.testing._process import PERIODIC, RESYNCS, Process, copy_of
 from opkit.testing._references import Reference, ResourceName, UnknownResource
 from opkit.testing._sources import HandlerModules, Handlers, Paths
 from opkit.testing._virtual_time import VirtualLoop
+lazy from opkit.testing._real_io.resources import disconnect
 
 
 class FakeEventInjector(Harness):
@@ -232,8 +231,6 @@ class FakeEventInjector(Harness):
         before = self._code.own_globals() if self._real_io else {}
         self._code.restart(kept, self.store)
         if before:
-            from opkit.testing._real_io.resources import disconnect
-
             # Only now is it known which of the connections from the modules' import survive.
             disconnect(before[key] for key in before.keys() - self._code.own_globals().keys())
         self._process = self._new_process()

@@ -1,7 +1,5 @@
 """Show each API request of a simulated operator to a hook, which may make it fail or kill the operator."""
 
-from __future__ import annotations
-
 import asyncio
 import builtins
 import contextlib

@@ -1,7 +1,5 @@
 """Let the checks allow for an operator's `min_interval`."""
 
-from __future__ import annotations
-
 from opkit._registry.plan.plan import Plan
 
 _RUNS_TO_CONVERGE = 5

@@ -1,7 +1,5 @@
 """Run the executor functions of a virtual-time loop in threads that take turns with that loop."""
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 import contextvars

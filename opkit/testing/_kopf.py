@@ -1,7 +1,5 @@
 """Replace kopf's clock and default registry while a test's kopf handlers run."""
 
-from __future__ import annotations
-
 import contextlib
 import datetime
 from collections.abc import Callable, Coroutine, Iterator

@@ -1,7 +1,5 @@
 """Run a real etcd and kube-apiserver for tests, from the envtest binaries."""
 
-from __future__ import annotations
-
 import atexit
 import base64
 import contextlib
@@ -253,7 +251,7 @@ class KubeServer:
             with contextlib.closing(connection):
                 connection.request("GET", "/readyz", headers={"Authorization": f"Bearer {self.token}"})
                 return connection.getresponse().status == 200
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             return False  # not ready yet; the caller checks whether the process has exited
 
     def _is_etcd_healthy(self) -> bool:
@@ -262,7 +260,7 @@ class KubeServer:
             with contextlib.closing(connection):
                 connection.request("GET", "/health")
                 return connection.getresponse().status == 200
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             return False
 
     def _ask_etcd(self, path: str, body: dict[str, Any]) -> Any:

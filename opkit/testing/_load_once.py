@@ -4,8 +4,6 @@ Implement `load_once`: importing such a module again returns the existing one, a
 The module still leaves `sys.modules` after each test, because another directory may have a file with the same name.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import importlib

@@ -1,7 +1,5 @@
 """Read the manifests that a test passes to `apply` and `add`."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -14,14 +12,13 @@ from opkit._crd.library_objects import LibraryObject, is_library_object
 from opkit._crd.objects import Object, as_json, body_of
 from opkit._files.crd_files import only_crds
 from opkit._files.reader import FileError
+lazy from opkit._apiserver.http.manifests import ManifestError, files_in, load
 
 Manifests: TypeAlias = "str | os.PathLike[str] | Mapping[str, Any] | LibraryObject | Object | Sequence[Manifests]"
 
 
 def read_manifests(sources: Iterable[Manifests]) -> list[Raw]:
     """Return copies of the objects in these files, directories, dicts, models and lists, in apply order."""
-    from opkit._apiserver.http.manifests import load
-
     return load(_flattened(sources))
 
 
@@ -39,8 +36,6 @@ def _flattened(sources: Iterable[Manifests]) -> Iterator[Path | Raw]:
 
 def _from_path(path: Path) -> Iterator[Raw]:
     """Yield the objects in a file or directory. A file that has only CRDs may be a Helm template."""
-    from opkit._apiserver.http.manifests import ManifestError, files_in, load
-
     for file in files_in(path):
         try:
             yield from load([file])

@@ -1,7 +1,5 @@
 """Move the objects of placeholder CRDs to the real CRD that replaces them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from opkit._apiserver import errors

@@ -1,7 +1,5 @@
 """Let a test inspect handler calls, API writes and queued reconciles, without advancing virtual time."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Sequence
 

@@ -9,8 +9,6 @@ A restart must reset the operator's own state, and keep what the test has change
 3. `_is_test_double`: any other patch, such as `handlers.Client.send = Mock()`, shows only by its value.
 """
 
-from __future__ import annotations
-
 import ast
 import contextlib
 import sys

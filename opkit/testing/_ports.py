@@ -1,7 +1,5 @@
 """Find a free port for a server that needs its port number before it starts."""
 
-from __future__ import annotations
-
 import errno
 import random
 import socket

@@ -1,7 +1,5 @@
 """Simulate one operator process in virtual time. Only its clock, randomness and cluster differ from production."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import contextvars
@@ -9,7 +7,7 @@ import copy
 import datetime
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, TypeVar
 
 from opkit._apiserver.webhooks import exchange
 from opkit._core.config.settings import Settings
@@ -36,9 +34,10 @@ from opkit.testing._recorder import KOPF, describe_call
 from opkit.testing._sleep import thread_sleep
 from opkit.testing._virtual_time import VirtualLoop
 from opkit.testing._webhooks import REFUSED
-
-if TYPE_CHECKING:
-    from opkit._runtime.kopf.host import KopfHost
+lazy from opkit._runtime.kopf.host import KopfHost
+lazy from opkit._runtime.kopf.tasks import adopting
+lazy from opkit.testing._libraries.injected import simulated_client
+lazy from opkit.testing._webhook_checks import respond
 
 T = TypeVar("T")
 
@@ -204,8 +203,6 @@ class Process:
 
     def call_webhook(self, call: exchange.Call, reply: Callable[[exchange.Outcome], None]) -> None:
         """Run a webhook in this process's event loop, and pass the outcome to `reply`."""
-        from opkit.testing._webhook_checks import respond
-
         host = self.operator._internals.webhooks
         if host is None or self.has_ended or self.cluster.is_cut:
             reply(REFUSED)
@@ -234,8 +231,6 @@ class Process:
     def _client(self, library: str) -> Any:
         """Return the test's substitute for an injected client, or else a real client of the simulated cluster."""
         if library not in self._clients:
-            from opkit.testing._libraries.injected import simulated_client
-
             self._clients[library] = simulated_client(library, self.operator)
         return self._clients[library]
 
@@ -289,8 +284,6 @@ class Process:
         """Keep the block's tasks from being cancelled with a kopf handler's, because a real thread can't be."""
         if self.kopf is None:
             return contextlib.nullcontext()
-        from opkit._runtime.kopf.tasks import adopting
-
         return adopting(None)
 
     def _end_threads(self, _operator: object) -> None:

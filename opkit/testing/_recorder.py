@@ -1,7 +1,5 @@
 """Record the handler calls, API writes and filtered-out watch events of operators under test, as a timeline."""
 
-from __future__ import annotations
-
 import dataclasses
 import reprlib
 from collections.abc import Callable, Iterator

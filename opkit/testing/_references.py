@@ -1,7 +1,5 @@
 """Resolve the resource names and object references that tests use."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Reduce an API request to the attributes that kube-apiserver authorizes."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -2,8 +2,6 @@
 Execute handler modules again to simulate a process restart, keeping the module objects and the test's monkeypatches.
 """
 
-from __future__ import annotations
-
 import contextlib
 import importlib
 import os

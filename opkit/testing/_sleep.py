@@ -1,7 +1,5 @@
 """Replace `time.sleep` while a test's handlers run: their own calls fail the test, and a library's are shortened."""
 
-from __future__ import annotations
-
 import contextlib
 import contextvars
 import sys

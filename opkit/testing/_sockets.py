@@ -4,8 +4,6 @@ Tell the author of a test what to mock when a handler uses the network.
 Without `real_io`, async I/O always fails. A blocking socket works, as for a fake on loopback.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ipaddress
 import socket

@@ -5,8 +5,6 @@ Modules that the test has already imported are reused and stay loaded. All other
 `load_once` names them.
 """
 
-from __future__ import annotations
-
 import contextlib
 import datetime
 import os
@@ -16,7 +14,7 @@ import traceback
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from pathlib import Path
 from types import ModuleType
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from opkit._registry.declarations.declarations import KopfDeclaration
 from opkit._registry.loader import kopf_handlers
@@ -33,10 +31,8 @@ from opkit.testing._load_once import LoadOnce, ModuleNames, explaining_second_lo
 from opkit.testing._patches import patches_of, replace_attributes, watch, without_patches
 from opkit.testing._rerun import run_again
 from opkit.testing._wall_clock import WallClock
-
-if TYPE_CHECKING:
-    from opkit._apiserver.store import ClusterStore
-    from opkit.testing._process import Process
+lazy from opkit._apiserver.store import ClusterStore
+lazy from opkit.testing._process import Process
 
 _KOPF_DECORATOR = re.compile(rb"@kopf\.")
 

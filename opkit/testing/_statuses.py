@@ -5,8 +5,6 @@ Each function takes an object and the current time, and returns a merge patch fo
 a stale field. Times that still apply are kept, so that a second call changes nothing.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import json
 import re

@@ -4,8 +4,6 @@ Record the API requests of operators under test, for `pytest --opkit-rbac FILE`.
 The requests of opkit's own leader election are omitted, because `opkit generate` adds their permissions itself.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from opkit._core.api.protocol import is_optional_request

@@ -8,8 +8,6 @@ gives one valid, repeatable interleaving. One subclass rejects all I/O, and anot
 The loop relies on private parts of asyncio. tests/unit/testing/test_asyncio_contract.py detects changes to them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import collections
 import concurrent.futures

@@ -1,7 +1,5 @@
 """Make the wall clock of the `datetime` and `time` modules follow virtual time while a test's handlers run."""
 
-from __future__ import annotations
-
 import collections
 import contextlib
 import datetime
@@ -11,6 +9,8 @@ import time
 import types
 import weakref
 from collections.abc import Callable, Iterator
+
+lazy import time_machine
 
 from opkit.testing._callers import is_library_code, is_user_code
 from opkit.testing._jobs import current_job
@@ -57,8 +57,6 @@ class WallClock:
 
     @contextlib.contextmanager
     def _travelling(self, now: Callable[[], datetime.datetime] | None, others: set[threading.Thread]) -> Iterator[None]:
-        import time_machine
-
         def time_ns() -> int:
             if threading.current_thread() in others and current_job() is None:
                 return time_machine.escape_hatch.time.time_ns()
@@ -89,8 +87,6 @@ def _is_set_by_test() -> bool:
     if _is_mocked():
         return True
     # Not imported earlier, because it would take a mock of `time.time` for the built-in function.
-    import time_machine
-
     return time_machine.escape_hatch.is_travelling() and not _active
 
 

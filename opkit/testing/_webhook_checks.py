@@ -1,7 +1,5 @@
 """Call a webhook for a test, and check that its mutation is idempotent or that its conversion loses no data."""
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Deliver the simulated API server's calls to an operator's webhooks, with the faults that a test injects."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 from collections.abc import Callable, Iterable, Iterator

@@ -20,20 +20,18 @@ Provide opkit's pytest fixtures and options. Everything else is imported only wh
     opkit_load_once = NAME ...  an ini option: the modules that no restart or later test executes again
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Generator, Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, TypeVar
 
 import pytest
 
-if TYPE_CHECKING:
-    from opkit.testing._embedded import EmbeddedCluster
-    from opkit.testing._injector import FakeEventInjector
-    from opkit.testing._kube import KubeServer
-    from opkit.testing._replicas.group import ReplicaGroup
+from opkit import testing
+
+# pytest reads a plugin's attributes and its fixtures' annotations, which would resolve lazy imports in every session.
+# So the functions import what they use, and the annotations are quoted.
+# ruff: noqa: UP037
 
 T = TypeVar("T")
 
@@ -225,16 +223,15 @@ def _seeds(metafunc: pytest.Metafunc) -> list[int] | None:
 
 
 @pytest.fixture
-def event_injector(request: pytest.FixtureRequest) -> Iterator[Callable[..., FakeEventInjector]]:
+def event_injector(request: pytest.FixtureRequest) -> "Iterator[Callable[..., testing.FakeEventInjector]]":
     """
     Return a factory of `FakeEventInjector`s, which run an operator against a simulated cluster.
 
     They are closed after the test. If the test fails, their logs of handler calls and writes are printed.
     """
-    from opkit.testing._injector import FakeEventInjector
     from opkit.testing._schema_check import progress
 
-    injector_class = request.node.stash.get(_INJECTOR, FakeEventInjector)
+    injector_class = request.node.stash.get(_INJECTOR, testing.FakeEventInjector)
     with pytest.MonkeyPatch.context() as patch, _factory(request, injector_class) as make:
         if capture := request.config.pluginmanager.get_plugin("capturemanager"):
             patch.setattr(progress, "without_capture", capture.global_and_fixture_disabled)
@@ -242,15 +239,13 @@ def event_injector(request: pytest.FixtureRequest) -> Iterator[Callable[..., Fak
 
 
 @pytest.fixture
-def replicas(request: pytest.FixtureRequest) -> Iterator[Callable[..., ReplicaGroup]]:
+def replicas(request: pytest.FixtureRequest) -> "Iterator[Callable[..., testing.ReplicaGroup]]":
     """
     Return a factory of `ReplicaGroup`s, which run several replicas of an operator against a simulated cluster.
 
     They are closed after the test. If the test fails, their logs of handler calls and writes are printed.
     """
-    from opkit.testing._replicas.group import ReplicaGroup
-
-    with _factory(request, ReplicaGroup) as make:
+    with _factory(request, testing.ReplicaGroup) as make:
         yield make
 
 
@@ -309,21 +304,19 @@ def pytest_runtest_makereport(
 
 
 @pytest.fixture
-def embedded_cluster() -> Iterator[EmbeddedCluster]:
+def embedded_cluster() -> "Iterator[testing.EmbeddedCluster]":
     """Run a simulated API server on loopback for one test. It has `.url`, `.token`, `.kubeconfig` and `.store`."""
-    from opkit.testing._embedded import EmbeddedCluster
-
-    with EmbeddedCluster() as cluster:
+    with testing.EmbeddedCluster() as cluster:
         yield cluster
 
 
 @pytest.fixture(scope="session")
-def kube_cluster() -> Iterator[KubeServer]:
+def kube_cluster() -> "Iterator[testing.KubeServer]":
     """Run a real kube-apiserver and etcd for the session. It has `.url`, `.token` and `.kubeconfig`."""
-    from opkit.testing._kube import KubeServer, assets_from_environment
+    from opkit.testing._kube import assets_from_environment
 
     assets = assets_from_environment()
     if assets is None:
         pytest.skip("set KUBEBUILDER_ASSETS to a folder with kube-apiserver and etcd, as for envtest")
-    with KubeServer(assets) as server:
+    with testing.KubeServer(assets) as server:
         yield server

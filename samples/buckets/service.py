@@ -79,7 +79,7 @@ class _Handler(BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         try:
             tag = json.loads(self.rfile.read(int(self.headers.get("Content-Length", 0))))["tag"]
-        except (ValueError, KeyError, TypeError):
+        except ValueError, KeyError, TypeError:
             self._send(400, {"error": "the body must be a JSON object with a tag"})
         else:
             self._serve(str(tag))

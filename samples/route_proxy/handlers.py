@@ -92,7 +92,7 @@ async def write_parents(cluster: Cluster, route: Route, parents: list[Entry]) ->
     change = {"metadata": precondition, "status": {"parents": parents or None}}
     try:
         await cluster.patch_status(Route, route.name, route.namespace, change)
-    except (opkit.Conflict, opkit.NotFound):
+    except opkit.Conflict, opkit.NotFound:
         return False
     return True
 

@@ -97,7 +97,7 @@ class FaultProxy:
                 async with asyncio.TaskGroup() as ways:
                     ways.create_task(self._carry(client, server, self._requests))
                     ways.create_task(self._carry(server, client, self._replies))
-            except (OSError, ExceptionGroup):
+            except OSError, ExceptionGroup:
                 for end in (client, server):
                     with contextlib.suppress(OSError):
                         end.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _AT_ONCE)

@@ -1,7 +1,5 @@
 """Prune, default and validate the body of a write, for built-in and custom kinds."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterator
 from typing import Any

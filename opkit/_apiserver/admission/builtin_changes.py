@@ -1,7 +1,5 @@
 """Reject updates to the immutable fields of built-in kinds. Metadata is checked elsewhere."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Mapping
 
 from opkit._apiserver.errors import bad_value, forbidden_value

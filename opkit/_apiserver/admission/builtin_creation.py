@@ -1,7 +1,5 @@
 """Apply the rules of built-in kinds that hold only when an object is created."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from opkit._apiserver.builtins import additions

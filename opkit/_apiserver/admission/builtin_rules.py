@@ -1,7 +1,5 @@
 """Decode, default and validate objects of built-in kinds in their storage version."""
 
-from __future__ import annotations
-
 import contextlib
 
 from opkit._apiserver.admission import builtin_changes, builtin_creation

@@ -1,7 +1,5 @@
 """Decode and validate `metadata`, and protect the fields that the server manages."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Any
 

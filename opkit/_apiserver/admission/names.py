@@ -1,7 +1,5 @@
 """Validate the syntax of names, labels, annotations, finalizers and owner references."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 

@@ -5,8 +5,6 @@ Cluster IPs are derived from the UID. This is deterministic, but two Services ca
 allocated in `writes/node_ports.py`.
 """
 
-from __future__ import annotations
-
 import base64
 import zlib
 from collections.abc import Callable, Iterable, Mapping

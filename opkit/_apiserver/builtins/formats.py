@@ -4,8 +4,6 @@ Validate scalar formats such as names, ports, percentages and addresses.
 Each validator takes a value and returns kube-apiserver's error messages for it.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from collections.abc import Callable, Iterable, Mapping

@@ -1,7 +1,5 @@
 """Validate the schedule and the time zone of a CronJob."""
 
-from __future__ import annotations
-
 import functools
 import re
 import zoneinfo

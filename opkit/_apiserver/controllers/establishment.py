@@ -5,8 +5,6 @@ Deleting a CRD removes its custom objects, then the CRD, and then its API routes
 step, whose write triggers the next, so a kind is served as soon as its CRD is stored.
 """
 
-from __future__ import annotations
-
 import dataclasses
 
 from opkit._apiserver.controllers import naming

@@ -5,8 +5,6 @@ The collector is optional, because a bare API server has none. It makes ordinary
 and queues the work that those writes cause. They pass admission, and are retried if a webhook rejects them.
 """
 
-from __future__ import annotations
-
 import functools
 from collections import deque
 from collections.abc import Callable, Iterable

@@ -1,7 +1,5 @@
 """Check a CRD's names for conflicts with other kinds in its API group, and set its `NamesAccepted` condition."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """Default and validate a whole CRD."""
 
-from __future__ import annotations
-
 import re
 import urllib.parse
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Check that each `default` in a CRD schema is valid according to that schema."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -4,8 +4,6 @@ Check the CEL rules in a CRD (`x-kubernetes-validations`).
 Only common mistakes are detected: missing keys, syntax errors and unknown fields. Cost is not estimated.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Validate the syntax of a CRD's group and names. Conflicts are detected when the CRD is established."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from opkit._apiserver.errors import Cause, bad_value, required

@@ -1,7 +1,5 @@
 """Validate a CRD schema with the rules of kube-apiserver, except for CEL cost estimation."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterator
 

@@ -5,8 +5,6 @@ A structural schema gives a type for every value, and uses `anyOf` and similar k
 Pruning and defaulting depend on this.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Validate the schemas, subresources, printer columns and selectable fields of a CRD's versions."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Read request bodies within the size limit and decode them by media type. Errors are 400, 413 or 415."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, NamedTuple
@@ -98,7 +96,7 @@ def _depth_limit() -> Iterator[None]:
     """Reject a body that is nested too deeply with 400."""
     try:
         yield
-    except (limits.LimitError, RecursionError):
+    except limits.LimitError, RecursionError:
         raise errors.bad_request(f"the request body is {limits.too_deep()}") from None
 
 

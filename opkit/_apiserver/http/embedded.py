@@ -1,7 +1,5 @@
 """Start an embedded API server with its store, initial manifests and kubeconfig. The caller handles signals."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import os

@@ -1,7 +1,5 @@
 """Handle HTTP requests for API resources by calling the in-memory store. Failures are raised as `ApiError`."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import random

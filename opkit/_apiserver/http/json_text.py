@@ -4,8 +4,6 @@ Parse JSON as kube-apiserver does, with Go's error messages.
 For a duplicate key, the last value wins and a warning is returned. Integers and floats keep their type.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import re

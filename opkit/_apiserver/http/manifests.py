@@ -4,8 +4,6 @@ Load YAML and JSON manifests and apply them: CRDs first, then namespaces, then t
 Server-side apply is used, so applying again is safe.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable, Sequence
 from pathlib import Path

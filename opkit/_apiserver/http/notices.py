@@ -1,7 +1,5 @@
 """Collect a request's warnings and send them as `Warning` headers, deduplicated and limited in size."""
 
-from __future__ import annotations
-
 from contextvars import ContextVar
 
 from aiohttp import web

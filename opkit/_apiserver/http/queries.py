@@ -1,7 +1,5 @@
 """Parse URL query parameters, and reject invalid ones with 400 or 422."""
 
-from __future__ import annotations
-
 import dataclasses
 import re
 from collections.abc import Callable, Iterator, Mapping

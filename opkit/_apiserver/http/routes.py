@@ -1,7 +1,5 @@
 """Resolve a URL path to a resource."""
 
-from __future__ import annotations
-
 import dataclasses
 
 from opkit._apiserver.kinds.kind import Endpoint

@@ -4,8 +4,6 @@ Listen for HTTP requests, authenticate them and dispatch them. The default addre
 Failures are returned as Status objects. An internal error is logged and returns 500, and the server keeps running.
 """
 
-from __future__ import annotations
-
 import hmac
 import os
 import secrets

@@ -1,7 +1,5 @@
 """Run an embedded API server in its own thread, so that it keeps answering while the caller's event loop is blocked."""
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 import contextlib

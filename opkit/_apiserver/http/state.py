@@ -5,8 +5,6 @@ The file is replaced atomically, so a crash leaves either the old or the new sta
 fraction of a second, or more for a large state) are lost.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import json

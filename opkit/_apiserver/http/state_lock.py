@@ -1,7 +1,5 @@
 """Lock the embedded API server's state file, so that a second process can't overwrite it."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

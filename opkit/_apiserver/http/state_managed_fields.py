@@ -5,8 +5,6 @@ Some version 1 files identified list items by different keys, and recorded some 
 migration, server-side apply would consider those fields dropped by their manager and remove them.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator
 from typing import Any

@@ -5,8 +5,6 @@ Such a file can mix built-in objects that lack defaults with objects that are al
 migration step leaves a current object unchanged.
 """
 
-from __future__ import annotations
-
 from opkit._apiserver.admission import bodies
 from opkit._apiserver.builtins import additions
 from opkit._apiserver.http.state_managed_fields import migrate_managed_fields

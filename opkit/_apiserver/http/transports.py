@@ -1,7 +1,5 @@
 """Send watch events as lines of a chunked response, or as WebSocket messages if the client requests an upgrade."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import binascii
@@ -109,7 +107,7 @@ def token(request: web.BaseRequest) -> str | None:
         return None
     try:
         return base64.urlsafe_b64decode(found[0] + "=" * (-len(found[0]) % 4)).decode()
-    except (binascii.Error, UnicodeError):
+    except binascii.Error, UnicodeError:
         return None
 
 

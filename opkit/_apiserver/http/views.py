@@ -4,8 +4,6 @@ Render objects in full, as a Table or as metadata only, according to the Accept 
 Full objects are assembled from their stored JSON without decoding.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from typing import Protocol

@@ -4,8 +4,6 @@ Send the store's events to a watch client.
 The store never waits for a client. If one reads too slowly, its watch is closed and it must relist.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

@@ -4,8 +4,6 @@ Define the simulated server's built-in kinds, and their version conversions.
 These kinds have no controllers here: a Deployment creates no Pods.
 """
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Iterator, Mapping
 

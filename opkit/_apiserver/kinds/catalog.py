@@ -1,7 +1,5 @@
 """Track the kinds that the simulated API server currently serves."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterable
 

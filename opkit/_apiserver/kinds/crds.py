@@ -1,7 +1,5 @@
 """Convert a CRD to a `Kind` description, and read and build a CRD's status conditions."""
 
-from __future__ import annotations
-
 from opkit._apiserver.kinds.kind import Kind, KindVersion, PrinterColumn
 from opkit._apiserver.schemas.schema import Schema
 from opkit._core.api.body import Raw

@@ -4,8 +4,6 @@ Describe kinds and their versions, both built-in and custom.
 An `Endpoint` is a kind in one served version. It converts between stored records and API bodies.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 import json

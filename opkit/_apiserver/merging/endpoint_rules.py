@@ -1,7 +1,5 @@
 """Choose the merge rules for a served version of a kind."""
 
-from __future__ import annotations
-
 from opkit._apiserver.kinds.kind import Endpoint
 from opkit._kubemodel.field_rules import MergeRules, SchemaRules, builtin_rules
 

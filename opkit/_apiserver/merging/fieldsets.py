@@ -5,8 +5,6 @@ A set is a frozenset of paths, and a path is a tuple of steps: `f:name` for a fi
 keyed list, `v:"x"` for a value in a set, and a final `.` for the item itself.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping
 from typing import Any

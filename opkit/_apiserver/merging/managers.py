@@ -5,8 +5,6 @@ Each entry has a manager, an operation (Update or Apply), a version and a subres
 `server_side_apply`.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from typing import Any
 

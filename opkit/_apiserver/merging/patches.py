@@ -1,7 +1,5 @@
 """Apply merge patches (RFC 7386) and JSON patches (RFC 6902), with the errors of kube-apiserver."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Merge an apply configuration into a copy of an object, and update field ownership."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """Apply strategic merge patches, which merge lists by key. Only built-in kinds support them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Any
 

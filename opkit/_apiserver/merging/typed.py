@@ -1,7 +1,5 @@
 """Reject server-side apply bodies that have undeclared fields or wrong types. Other writes prune undeclared fields."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from opkit._apiserver.kinds.kind import Endpoint

@@ -1,7 +1,5 @@
 """Compare field sets across the API versions of a CRD with a conversion webhook, whose fields have other paths."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from opkit._apiserver.kinds.kind import Endpoint

@@ -5,8 +5,6 @@ This needs the `cel` extra. Without it, or if a rule uses an unsupported functio
 Cost limits are not enforced.
 """
 
-from __future__ import annotations
-
 import base64
 import datetime
 import functools
@@ -16,6 +14,8 @@ import json
 import re
 from collections.abc import Iterator
 from typing import Any
+
+lazy import cel.stdlib
 
 from opkit._apiserver import errors
 from opkit._apiserver.errors import Cause, bad_value
@@ -257,8 +257,6 @@ def _library() -> Any:
 @functools.cache
 def _context() -> Any:
     """Return the shared CEL context, with the supported subset of the Kubernetes function libraries."""
-    import cel.stdlib
-
     context = cel.Context()
     cel.stdlib.add_stdlib_to_context(context)
     context.add_function("isSorted", lambda items: list(items) == sorted(items))

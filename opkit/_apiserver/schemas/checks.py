@@ -5,8 +5,6 @@ Each result has a score that counts the passed checks: if all `anyOf` or `oneOf`
 with the best score are reported. On update, unchanged values may stay invalid (validation ratcheting).
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

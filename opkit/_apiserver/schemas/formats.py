@@ -4,8 +4,6 @@ Validate string formats in CRD schemas.
 The rules reproduce the quirks of kube-apiserver: for example, `a-b` is a valid hostname but `a-b-c` is not.
 """
 
-from __future__ import annotations
-
 import datetime
 import ipaddress
 import re

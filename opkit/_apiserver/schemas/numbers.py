@@ -1,7 +1,5 @@
 """Validate the numbers in custom objects."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from opkit._apiserver import errors

@@ -4,10 +4,10 @@ Match regular expressions with RE2, whose syntax is that of Go.
 Python's `re` is unsuitable: it accepts lookarounds, which the API server rejects, and rejects `^(?i)a`.
 """
 
-from __future__ import annotations
-
 import functools
 from typing import Any
+
+lazy import re2
 
 # RE2's error messages and their Go equivalents.
 _PROBLEMS = {
@@ -37,9 +37,6 @@ def problem(pattern: str) -> str | None:
 
 @functools.lru_cache(maxsize=4096)
 def _compiled(pattern: str) -> Any:
-    # Imported lazily, because most operators never need it.
-    import re2
-
     options = re2.Options()
     options.log_errors = False
     try:

@@ -1,7 +1,5 @@
 """Combine pruning, defaulting, OpenAPI validation and CEL rules for one CRD version."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Iterator
 from typing import Any

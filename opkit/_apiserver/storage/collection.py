@@ -1,7 +1,5 @@
 """Store the objects of one kind, with their recent history and watchers."""
 
-from __future__ import annotations
-
 import bisect
 from collections.abc import Callable, Iterator
 

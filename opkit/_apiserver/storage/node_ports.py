@@ -1,7 +1,5 @@
 """Index the node ports of the stored Services, so that a write need not read the other Services."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Any
 

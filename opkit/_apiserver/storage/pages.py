@@ -4,8 +4,6 @@ Paginate lists, so that all pages show the objects as of the first page's resour
 A continue token holds that resourceVersion and the last object's key. It expires when the history is compacted.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import dataclasses
@@ -72,7 +70,7 @@ def _read_token(token: str) -> tuple[int, str]:
     try:
         content = json.loads(base64.urlsafe_b64decode(token.encode()))
         version, start = content["rv"], content["start"]
-    except (binascii.Error, ValueError, KeyError, TypeError):
+    except binascii.Error, ValueError, KeyError, TypeError:
         raise errors.bad_request("continue key is not valid") from None
     if not isinstance(version, int) or not isinstance(start, str):
         raise errors.bad_request("continue key is not valid")

@@ -5,8 +5,6 @@ A record holds an object as JSON without `apiVersion` and `kind`, which depend o
 that lists and watches need are also kept decoded.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import json
 from typing import Any

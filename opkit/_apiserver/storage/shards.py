@@ -1,7 +1,5 @@
 """Parse and evaluate a `shardSelector`, which selects objects by the hash of their UID or namespace."""
 
-from __future__ import annotations
-
 import dataclasses
 import enum
 import re

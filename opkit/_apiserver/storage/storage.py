@@ -1,7 +1,5 @@
 """Store all objects by kind under one resourceVersion counter, and notify subscribers of each change."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable
 

@@ -5,8 +5,6 @@ The store offers each change to every watcher synchronously. A slow reader never
 and it must relist.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import re
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Validate HorizontalPodAutoscalers."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from opkit._apiserver.errors import bad_value, forbidden_value, required

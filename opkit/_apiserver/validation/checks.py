@@ -5,8 +5,6 @@ Required fields and enums come from `types.json`, and other rules from the modul
 rules are cached for each type, so most of an object is never visited.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 from typing import Any

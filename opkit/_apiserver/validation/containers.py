@@ -1,7 +1,5 @@
 """Validate containers: their ports, environment, mounts, probes and hooks."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any

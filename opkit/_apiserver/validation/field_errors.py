@@ -1,7 +1,5 @@
 """Define the validator type and error helpers for built-in kinds."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 from typing import Any
 

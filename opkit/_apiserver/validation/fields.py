@@ -4,8 +4,6 @@ List the validation rules of individual fields of built-in Go types.
 Required fields and enums come from `types.json`, and appear here only where kube-apiserver deviates from that file.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from opkit._apiserver.builtins import formats, schedules

@@ -1,7 +1,5 @@
 """Validate Ingresses and NetworkPolicies."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from opkit._apiserver.builtins import formats

@@ -1,7 +1,5 @@
 """Validate Jobs and the Job templates of CronJobs."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

@@ -1,7 +1,5 @@
 """Validate ConfigMaps, Secrets, RBAC, webhooks and Events."""
 
-from __future__ import annotations
-
 import base64
 import dataclasses
 import json

@@ -1,7 +1,5 @@
 """Validate Pods and Pod templates."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

@@ -1,7 +1,5 @@
 """Validate LimitRanges and ResourceQuotas."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 
 from opkit._apiserver.errors import bad_value, forbidden_value, required

@@ -1,7 +1,5 @@
 """Validate the requests, limits and resource claims of containers and Pods."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from opkit._apiserver.builtins import formats

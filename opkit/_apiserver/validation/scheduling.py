@@ -1,7 +1,5 @@
 """Validate selectors, affinity, tolerations and topology spread constraints."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from opkit._apiserver.builtins import formats

@@ -1,7 +1,5 @@
 """Validate security contexts, and how they combine with host namespaces and the operating system of a Pod."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

@@ -1,7 +1,5 @@
 """Validate Services and endpoints."""
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Iterable, Mapping
 from typing import Any

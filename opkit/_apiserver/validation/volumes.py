@@ -1,7 +1,5 @@
 """Validate the volumes of Pods, PersistentVolumeClaims and PersistentVolumes."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from opkit._apiserver.errors import bad_value, forbidden_value, required

@@ -1,7 +1,5 @@
 """Validate long-running workloads and PodDisruptionBudgets."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from opkit._apiserver.errors import bad_value, forbidden_value, required

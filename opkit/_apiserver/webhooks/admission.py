@@ -1,7 +1,5 @@
 """Call the admission webhooks of one write: the mutating ones in turn, and later the validating ones in parallel."""
 
-from __future__ import annotations
-
 import base64
 import dataclasses
 import functools

@@ -1,7 +1,5 @@
 """Convert custom objects between API versions by calling their CRD's conversion webhook."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Hashable, Iterator, Mapping, Sequence
 from typing import Any

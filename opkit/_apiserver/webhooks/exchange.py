@@ -6,8 +6,6 @@ request again from the start. Responses are recorded by the content of the call,
 meantime, the webhook is called again, as when kube-apiserver retries a write.
 """
 
-from __future__ import annotations
-
 import contextlib
 import contextvars
 import dataclasses

@@ -1,7 +1,5 @@
 """Decide whether an admission webhook applies to a request, by its rules, selectors and match conditions."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterable
 

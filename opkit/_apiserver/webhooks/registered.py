@@ -1,7 +1,5 @@
 """Hold the webhooks that are registered with a store."""
 
-from __future__ import annotations
-
 from opkit._apiserver.webhooks.conversion import WebhookConverter
 from opkit._apiserver.webhooks.exchange import Dispatcher, Transport
 from opkit._apiserver.webhooks.matching import Webhook

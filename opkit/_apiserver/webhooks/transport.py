@@ -1,7 +1,5 @@
 """Call webhooks, and wait for requests that need them, in an asyncio event loop."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 from collections.abc import Awaitable, Callable

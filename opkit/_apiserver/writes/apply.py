@@ -1,7 +1,5 @@
 """Handle server-side apply requests: merge the configuration, then create or update the object."""
 
-from __future__ import annotations
-
 from opkit._apiserver import errors
 from opkit._apiserver.admission import bodies, metadata
 from opkit._apiserver.kinds.kind import Endpoint

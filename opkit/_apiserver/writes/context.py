@@ -1,7 +1,5 @@
 """Bundle the dependencies of a write: storage, the catalog of kinds, webhooks, and new timestamps and UIDs."""
 
-from __future__ import annotations
-
 import dataclasses
 
 from opkit._apiserver import errors

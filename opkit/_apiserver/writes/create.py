@@ -1,7 +1,5 @@
 """Handle create requests."""
 
-from __future__ import annotations
-
 import dataclasses
 
 from opkit._apiserver import errors

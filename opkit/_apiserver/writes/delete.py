@@ -1,7 +1,5 @@
 """Delete an object, or set its `deletionTimestamp` if it has finalizers. The garbage collector deletes dependents."""
 
-from __future__ import annotations
-
 import dataclasses
 
 from opkit._apiserver import errors

@@ -1,7 +1,5 @@
 """Evict a Pod: delete it, unless a PodDisruptionBudget forbids that."""
 
-from __future__ import annotations
-
 import dataclasses
 
 from opkit._apiserver import errors

@@ -4,8 +4,6 @@ Allocate the node ports of a Service, and reject those that are taken or outside
 As in kube-apiserver, this precedes validation and the check for an existing name.
 """
 
-from __future__ import annotations
-
 import itertools
 import zlib
 from collections.abc import Container, Iterable

@@ -1,7 +1,5 @@
 """Parse and represent the options of write and delete requests."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable, Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Decode and check a request body as the API server does."""
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Any, NoReturn

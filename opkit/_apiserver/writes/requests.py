@@ -1,7 +1,5 @@
 """Handle the Bindings of Pods and the TokenRequests of ServiceAccounts, which are posted to subresources."""
 
-from __future__ import annotations
-
 import dataclasses
 import datetime
 

@@ -1,7 +1,5 @@
 """Generate timestamps, UIDs and name suffixes from an injected clock and random source, so tests are reproducible."""
 
-from __future__ import annotations
-
 import datetime
 import random
 import uuid

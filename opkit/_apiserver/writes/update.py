@@ -1,7 +1,5 @@
 """Handle replace and patch requests for existing objects."""
 
-from __future__ import annotations
-
 import dataclasses
 from typing import Any
 

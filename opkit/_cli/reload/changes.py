@@ -1,7 +1,5 @@
 """Detect file changes by polling modification times and sizes, which works on every file system without a library."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable, Iterable

@@ -5,8 +5,6 @@ Only objects whose manifests changed are applied again, so that edits made with 
 webhooks wait until the new operator process serves them.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path

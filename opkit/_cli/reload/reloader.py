@@ -4,8 +4,6 @@ Run the operator in a child process, and replace that process when its source fi
 If the changed code fails to load, the new process prints the error and the previous process keeps running.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

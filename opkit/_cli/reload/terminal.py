@@ -1,7 +1,5 @@
 """Restore the terminal after an operator has been killed at a debugger's prompt, which turns off the echo."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sys

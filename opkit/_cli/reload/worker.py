@@ -5,8 +5,6 @@ The process loads its handlers while its predecessor is still running, reports i
 and waits for permission to start. It stops when the parent exits.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import json
@@ -19,6 +17,7 @@ from opkit._cli.child_process import make_non_inheritable, stop_orphan, wait_for
 from opkit._registry.loader import loaded_files
 from opkit._registry.loader.isolation import import_library
 from opkit._runtime.operator import Operator
+lazy from opkit._registry.plan.simulated_webhooks import registration
 
 VARIABLE = "OPKIT_SUCCESSOR"
 """The environment variable with the file descriptors of the socket to `opkit dev`, and then of the web UI's."""
@@ -39,8 +38,6 @@ class DevChild:
         """
         # Do the slowest import while the previous version is still running.
         import_library("opkit._client.remote")
-        from opkit._registry.plan.simulated_webhooks import registration
-
         webhooks = registration(operator.plan, namespaces) if operator.plan.has_webhooks else None
         message = {
             "files": loaded_files(),

@@ -1,7 +1,5 @@
 """Start, query and stop one child process of the supervisor."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses
@@ -102,7 +100,7 @@ class Child:
         try:
             async with asyncio.timeout(_TIMEOUT):
                 return await _send_request(connect(self._link), method, path, token)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return None
 
     def end(self, signal_number: signal.Signals) -> None:

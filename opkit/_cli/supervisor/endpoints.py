@@ -1,7 +1,5 @@
 """Serve the endpoints of several processes as one, by forwarding each request and merging the responses."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

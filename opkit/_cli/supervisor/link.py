@@ -6,8 +6,6 @@ listening socket, this needs no writable directory, and no other process can con
 progress.
 """
 
-from __future__ import annotations
-
 import enum
 import socket
 

@@ -5,14 +5,10 @@ The parent sets an environment variable, which is removed immediately so that su
 it. This module is separate so that an operator without `--processes` imports no other supervisor code.
 """
 
-from __future__ import annotations
-
 import functools
 import os
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from opkit._cli.supervisor.worker import WorkerInfo
+lazy from opkit._cli.supervisor.worker import WorkerInfo, init_worker
 
 VARIABLE = "OPKIT_PROCESS"
 
@@ -23,6 +19,4 @@ def current_worker() -> WorkerInfo | None:
     text = os.environ.pop(VARIABLE, None)
     if text is None:
         return None
-    from opkit._cli.supervisor.worker import init_worker
-
     return init_worker(text)

@@ -4,8 +4,6 @@ Merge the health and status responses of several processes into one response of 
 A problem in one process is reported for the whole operator, with that process's number.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """Merge the Prometheus text output of several processes, adding the label `process` to each series."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

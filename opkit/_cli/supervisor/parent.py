@@ -4,23 +4,17 @@ Run the parent process of `opkit run --processes`: its HTTP listeners, embedded 
 The HTTP endpoints are imported only when needed.
 """
 
-from __future__ import annotations
-
 import contextlib
-from typing import TYPE_CHECKING
 
 from opkit._cli.supervisor.supervisor import Supervisor
 from opkit._endpoints.status.local_socket import serving_routes
-
-if TYPE_CHECKING:
-    from opkit._cli.supervisor.endpoints import MergedRoutes
-    from opkit._endpoints.server.routes import RouteGroup
+lazy from opkit._cli.supervisor.endpoints import MergedRoutes
+lazy from opkit._endpoints.server.routes import RouteGroup
+lazy from opkit._endpoints.status.authentication import Authenticator
 
 
 def merged_routes(supervisor: Supervisor) -> MergedRoutes:
     """Return the provider of HTTP routes that merge the responses of all child processes."""
-    from opkit._cli.supervisor.endpoints import MergedRoutes
-
     return MergedRoutes(supervisor.children)
 
 
@@ -33,8 +27,6 @@ async def run(
     """Run the child processes while the embedded API server and HTTP listeners are open; return the exit status."""
 
     def load() -> RouteGroup:
-        from opkit._endpoints.status.authentication import Authenticator
-
         return merged_routes(supervisor).state(Authenticator())
 
     async with server, endpoints, serving_routes(load):

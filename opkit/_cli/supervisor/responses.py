@@ -4,25 +4,26 @@ Report a child process's startup progress to the supervisor, and respond to the 
 The HTTP endpoints are imported on the first connection. When the parent exits, the child sends itself SIGTERM.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import importlib
 import socket
 import threading
 from collections.abc import AsyncIterator, Iterator
-from typing import TYPE_CHECKING
 
 from opkit._cli.child_process import stop_orphan
 from opkit._cli.supervisor.link import Progress, accept
 from opkit._core.timing.clock import LoopClock
 from opkit._endpoints.status.recent import RecentCounters
 from opkit._logging import get_logger
-
-if TYPE_CHECKING:
-    from opkit._endpoints.server.routes import RouteGroup
-    from opkit._runtime.operator import Operator
+lazy from opkit._endpoints import health, trigger_server
+lazy from opkit._endpoints.server.listeners import serving
+lazy from opkit._endpoints.server.routes import RouteGroup
+lazy from opkit._endpoints.status import routes as state
+lazy from opkit._endpoints.status import token_review
+lazy from opkit._endpoints.status.authentication import Authenticator
+lazy from opkit._endpoints.status.state import OperatorStatus
+lazy from opkit._runtime.operator import Operator
 
 logger = get_logger("opkit.run")
 
@@ -86,8 +87,6 @@ async def _serve(calls: asyncio.Queue[socket.socket], operator: Operator, recent
     loop, first = asyncio.get_running_loop(), await calls.get()
     # Import in a thread, to avoid blocking the loop of a busy operator.
     groups = await asyncio.to_thread(lambda: list(_route_groups(operator, recent)))
-    from opkit._endpoints.server.listeners import serving
-
     async with serving(groups) as runner:
         assert runner.server is not None
         await loop.connect_accepted_socket(runner.server, first)
@@ -97,12 +96,6 @@ async def _serve(calls: asyncio.Queue[socket.socket], operator: Operator, recent
 
 def _route_groups(operator: Operator, recent: RecentCounters) -> Iterator[RouteGroup]:
     """Yield the routes that the parent may request. They need no token, since only the parent can connect."""
-    from opkit._endpoints import health, trigger_server
-    from opkit._endpoints.status import routes as state
-    from opkit._endpoints.status import token_review
-    from opkit._endpoints.status.authentication import Authenticator
-    from opkit._endpoints.status.state import OperatorStatus
-
     yield health.route_group(operator)
     yield trigger_server.internal_route_group(operator)
     yield state.route_group(OperatorStatus(operator, recent), Authenticator())

@@ -6,8 +6,6 @@ reported once and stops all children. A child that exits later is restarted. The
 gracefully; the second kills them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

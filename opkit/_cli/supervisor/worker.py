@@ -5,8 +5,6 @@ All children have the same command line, so the parent passes each child's numbe
 variable.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import importlib
@@ -18,6 +16,7 @@ import sys
 import tempfile
 from collections.abc import Iterator, Sequence
 from types import TracebackType
+lazy import fcntl
 
 from opkit._cli.child_process import make_non_inheritable, wait_for_start_message
 from opkit._core.config.settings import LeaderElectionMode, Settings
@@ -119,15 +118,11 @@ class LogLock:
         self._descriptor = descriptor
 
     def __enter__(self) -> None:
-        import fcntl  # not available on Windows, where --processes is unsupported
-
         fcntl.lockf(self._descriptor, fcntl.LOCK_EX)
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
-        import fcntl
-
         fcntl.lockf(self._descriptor, fcntl.LOCK_UN)
 
 

@@ -1,7 +1,5 @@
 """Implement `opkit generate helm`, which writes or checks a Helm chart."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Sequence
 from pathlib import Path

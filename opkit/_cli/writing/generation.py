@@ -1,7 +1,5 @@
 """Prepare the manifests that `opkit generate` prints, writes or turns into a chart, and print the notes on them."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable, Iterable, Sequence
 

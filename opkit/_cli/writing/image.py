@@ -1,7 +1,5 @@
 """Write or print the Dockerfile of `opkit generate`, and put opkit's wheel into the project."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

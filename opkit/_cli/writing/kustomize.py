@@ -1,7 +1,5 @@
 """Print the manifests of `opkit generate`, write them with a kustomization, or check the written ones."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Iterator, Mapping
 from pathlib import Path

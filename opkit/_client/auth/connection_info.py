@@ -5,8 +5,6 @@ Describe how to connect and authenticate to an API server.
 its repr.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import dataclasses

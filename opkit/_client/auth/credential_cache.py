@@ -5,8 +5,6 @@ Credentials are reloaded when their files change, once a minute if reloading is 
 when the server rejects them. Repeated rejections cause exponential backoff.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import datetime
 import os

@@ -5,8 +5,6 @@ As in kubectl, files are merged with the first entry of each name winning, missi
 start at the file's directory. Errors are `CredentialsError` and name the file and field, but never a secret.
 """
 
-from __future__ import annotations
-
 import base64
 import dataclasses
 import datetime
@@ -416,7 +414,7 @@ def _check_authority(path: str | None, data: str | None, origin: str) -> None:
     field = "certificate-authority-data" if data else f"certificate-authority: {path}"
     try:
         load_authorities(context, path, data)
-    except (ssl.SSLError, OSError, ValueError):
+    except ssl.SSLError, OSError, ValueError:
         raise CredentialsError(f"{origin}: {field} contains no usable certificate") from None
 
 

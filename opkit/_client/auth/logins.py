@@ -5,8 +5,6 @@ The order is: a kubeconfig or context given as an option, login handlers, `KUBEC
 `~/.kube/config`, and kopf's built-in logins.
 """
 
-from __future__ import annotations
-
 import base64
 import dataclasses
 import os

@@ -4,8 +4,6 @@ Run a kubeconfig's `exec` credential plugin to get a token or certificate.
 Running a plugin blocks, so do it in a thread. Errors never include the plugin's output, which may be secret.
 """
 
-from __future__ import annotations
-
 import base64
 import datetime
 import json
@@ -44,7 +42,7 @@ def run_plugin(plugin: Mapping[str, Any], cluster: Mapping[str, Any], origin: st
         spec["cluster"] = _cluster_info(cluster)
     try:
         request = json.dumps({"apiVersion": version, "kind": "ExecCredential", "spec": spec}, default=str)
-    except (TypeError, ValueError, RecursionError):
+    except TypeError, ValueError, RecursionError:
         raise CredentialsError(
             f"{origin}: the cluster's {_GROUP}/exec extension can't be encoded as JSON for the credential plugin"
         ) from None
@@ -136,7 +134,7 @@ def _parse_exec_credential(output: bytes, command: str, version: str) -> dict[st
         expiration = _expiration(status.get("expirationTimestamp"))
         if not all(isinstance(text, str) for text in texts.values()):
             raise TypeError
-    except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
+    except ValueError, KeyError, TypeError, AttributeError, RecursionError:
         # Omit the output and the parser's error, because both may contain the secret.
         raise CredentialsError(f"the credential plugin {command} did not print an ExecCredential") from None
     if returned_version != version:

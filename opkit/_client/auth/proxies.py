@@ -4,8 +4,6 @@ Validate proxy URLs, and read the proxy environment variables as Go does.
 Errors never quote a URL, which may contain a password.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import urllib.parse
 from collections.abc import Mapping

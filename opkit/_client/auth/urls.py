@@ -1,7 +1,5 @@
 """Separate the user name and password from a server or proxy URL."""
 
-from __future__ import annotations
-
 import base64
 import urllib.parse
 

@@ -1,7 +1,5 @@
 """Create and close the clients that handlers receive. Their libraries are optional, and imported on first use."""
 
-from __future__ import annotations
-
 import importlib
 from collections.abc import Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """Fill in the `Configuration` of `kubernetes` or `kubernetes_asyncio`, whose fields have the same names."""
 
-from __future__ import annotations
-
 import urllib.parse
 import urllib.request
 from typing import Any

@@ -1,7 +1,5 @@
 """Keep the credentials of a handler's client up to date: rotated tokens and certificates, and a retry after a 401."""
 
-from __future__ import annotations
-
 import asyncio
 import atexit
 import base64

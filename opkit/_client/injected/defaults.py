@@ -1,7 +1,5 @@
 """Configure the default clients of Kubernetes libraries for hosted kopf handlers, as kopf's built-in login does."""
 
-from __future__ import annotations
-
 import importlib
 import sys
 import urllib.parse

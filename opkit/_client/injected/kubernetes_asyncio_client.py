@@ -4,8 +4,6 @@ Create the `kubernetes_asyncio` client that handlers receive.
 The library builds requests and parses responses. They travel through the same transport class as the operator's own.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from collections.abc import Mapping

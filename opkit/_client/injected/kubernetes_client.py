@@ -1,7 +1,5 @@
 """Create the `kubernetes` client that handlers receive."""
 
-from __future__ import annotations
-
 import io
 from typing import Any
 

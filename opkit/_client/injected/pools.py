@@ -1,7 +1,5 @@
 """Create urllib3 connection pools for handlers' API clients, with the operator's TLS, proxy and keepalive settings."""
 
-from __future__ import annotations
-
 import socket
 import urllib.parse
 from collections.abc import Mapping

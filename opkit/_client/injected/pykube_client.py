@@ -1,7 +1,5 @@
 """Create the pykube client that handlers receive."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pykube

@@ -5,8 +5,6 @@ For the duration of an exec, attach or port-forward, that module replaces a meth
 WebSocket. Other handlers' requests would use it too, and two overlapping calls could leave it in place forever.
 """
 
-from __future__ import annotations
-
 import threading
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Give the requests of an injected client the timeouts of `cluster`, unless the handler has passed its own."""
 
-from __future__ import annotations
-
 import urllib.parse
 from typing import Any
 

@@ -4,8 +4,6 @@ Recognize API writes among the HTTP requests of handlers' injected clients.
 opkit records these writes so that a handler's `secondary()` lookups, which read the cache, return the written objects.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import json

@@ -1,7 +1,5 @@
 """Limit how many lists and watches connect at once, because hundreds of concurrent TLS handshakes all time out."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import contextvars

@@ -5,8 +5,6 @@ Connecting can take seconds, so an earlier check is not enough. The kernel may a
 after a partition heals, so connections that carry a fenced write are reset when they close.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 Fence = Callable[[], None]

@@ -1,7 +1,5 @@
 """Define the TCP keepalive options of connections to the API server."""
 
-from __future__ import annotations
-
 import socket
 
 # These detect a dead peer after 45 s, as client-go does. Each platform has only some of them.

@@ -7,8 +7,6 @@ kopf builds each watch request and decodes its events. It sends through opkit's 
 and error messages are the same for all requests. `ApiError` passes through kopf without retries or log lines.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import contextvars

@@ -5,8 +5,6 @@ kopf does its own retries, so it gets error responses and network failures in ai
 credentials, so kopf never sees a 401, after which it would look for others.
 """
 
-from __future__ import annotations
-
 import json
 import urllib.parse
 from collections.abc import AsyncIterator, Callable, Mapping

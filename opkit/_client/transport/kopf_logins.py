@@ -1,7 +1,5 @@
 """Read credentials from login handlers, or from kopf's built-in logins."""
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 import dataclasses

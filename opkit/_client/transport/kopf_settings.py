@@ -1,7 +1,5 @@
 """Report changes to `settings.kopf` that have no effect, and what to use instead."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any

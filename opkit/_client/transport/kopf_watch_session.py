@@ -1,7 +1,5 @@
 """Adapt opkit's connection to the aiohttp interface through which kopf reads opkit's lists and watches."""
 
-from __future__ import annotations
-
 import collections
 import contextlib
 import urllib.parse

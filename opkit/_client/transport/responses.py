@@ -1,7 +1,5 @@
 """Convert error responses and connection failures to `ApiError`."""
 
-from __future__ import annotations
-
 import email.utils
 import json
 from collections.abc import Mapping
@@ -42,7 +40,7 @@ def _retry_after(headers: Mapping[str, str]) -> float | None:
     try:
         then, now = (email.utils.parsedate_to_datetime(text) for text in (value, headers.get("date") or ""))
         return max(0.0, (then - now).total_seconds())
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return None
 
 

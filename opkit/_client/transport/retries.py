@@ -1,7 +1,5 @@
 """Decide which failed requests can be sent again without the risk of applying a write twice."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Log the `Warning` headers of API server responses, without repeats."""
 
-from __future__ import annotations
-
 import re
 import threading
 from collections.abc import Iterable

@@ -4,8 +4,6 @@ Manage one HTTP session for each set of credentials.
 A replaced session is closed only after its requests finish, so that no write is lost.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses
@@ -128,7 +126,7 @@ def _invalid_tls_part(info: ConnectionInfo) -> str:
                 info, certificate_path=None, certificate_data=None, private_key_path=None, private_key_data=None
             )
         )
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return f"the certificate authority ({info.ca_path!r})" if info.ca_path else "the certificate authority's data"
     paths = [str(path) for path in (info.certificate_path, info.private_key_path) if isinstance(path, str)]
     return f"the client certificate with its key ({', '.join(paths) or 'both given as inline data'})"

@@ -4,8 +4,6 @@ Read, copy and serialize object bodies.
 Internally, a body is shared, read-only decoded JSON (`Raw`). Handlers get a private, mutable copy (`Body`).
 """
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Any

@@ -1,7 +1,5 @@
 """Mark the child objects that `cluster.sync` writes: with their group and owner, and with their wrappers."""
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 import hashlib

@@ -5,8 +5,6 @@ Changes are recorded here and later applied to the object's current conditions, 
 controllers.
 """
 
-from __future__ import annotations
-
 import copy
 import dataclasses
 import datetime

@@ -4,8 +4,6 @@ Define the token of an external resource, and the annotation that records which 
 Both are stored formats (rule 24.2): a later release must compute the same token, and read the same annotation.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import datetime
@@ -185,7 +183,7 @@ def last_applied_without_record(raw: Raw, field: str) -> str | None:
     try:
         applied = json.loads(raw["metadata"]["annotations"][LAST_APPLIED])
         del applied["metadata"]["annotations"][record_key(field)]
-    except (KeyError, TypeError, ValueError, RecursionError):
+    except KeyError, TypeError, ValueError, RecursionError:
         return None
     return json.dumps(applied, separators=(",", ":"), ensure_ascii=False) + "\n"
 

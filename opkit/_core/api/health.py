@@ -1,7 +1,5 @@
 """Name the status fields from which kstatus, and so Helm and Flux, compute an object's health."""
 
-from __future__ import annotations
-
 from opkit._core.api.body import Raw, metadata
 from opkit._core.api.patch_fields import value_at
 

@@ -1,7 +1,5 @@
 """Name the field of a request body that JSON can't hold. Its value is never shown, because it may be a Secret's."""
 
-from __future__ import annotations
-
 import datetime
 import math
 from collections.abc import Iterator

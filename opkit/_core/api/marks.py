@@ -1,7 +1,5 @@
 """Define the *marks*: the labels and annotations that opkit writes or reads as its own. All are stored formats."""
 
-from __future__ import annotations
-
 import dataclasses
 import enum
 from typing import Literal

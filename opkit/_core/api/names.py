@@ -1,7 +1,5 @@
 """Validate Kubernetes names, labels and path segments, with the error messages of kube-apiserver."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 

@@ -8,8 +8,6 @@ Match namespaces against patterns in kopf's syntax.
     !kube-*           all namespaces except these
 """
 
-from __future__ import annotations
-
 import fnmatch
 import re
 from collections.abc import Iterable, Iterator, Sequence

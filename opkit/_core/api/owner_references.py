@@ -1,7 +1,5 @@
 """Read and compare owner references."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from opkit._core.api.body import Raw, is_deleting, metadata, reference

@@ -1,7 +1,5 @@
 """Split a merge patch into the fields that it can write on their own, and join them again."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Work out the effect of merge patches (RFC 7386) and JSON patches (RFC 6902) on decoded JSON."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 

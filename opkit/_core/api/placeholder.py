@@ -2,8 +2,6 @@
 Provide an empty dict for an absent field such as `status`, which adds the field to the object only when written to.
 """
 
-from __future__ import annotations
-
 import weakref
 from typing import Any, Self
 

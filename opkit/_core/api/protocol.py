@@ -5,8 +5,6 @@ Define the API client interface that the runtime uses.
 `opkit.ApiError`, which is `Unreachable` if there was no response.
 """
 
-from __future__ import annotations
-
 import contextlib
 import contextvars
 import dataclasses

@@ -1,7 +1,5 @@
 """Parse Kubernetes quantities such as `500m` and `2Gi`, and format them canonically."""
 
-from __future__ import annotations
-
 import functools
 import re
 

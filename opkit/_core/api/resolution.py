@@ -1,7 +1,5 @@
 """Explain why a resource name does not resolve to exactly one resource."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Collection, Iterable, Sequence
 

@@ -1,7 +1,5 @@
 """Model API resources (`Resource`) and references to them in kopf's syntax (`ResourceSelector`)."""
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 import re

@@ -5,8 +5,6 @@ The server can quote stored data that the request did not contain, so quoted dat
 webhooks write free text, so every Secret value in the request is removed from the message as well.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import json

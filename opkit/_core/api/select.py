@@ -1,7 +1,5 @@
 """Describe the objects that a references function selects by their labels."""
 
-from __future__ import annotations
-
 import dataclasses
 
 from opkit._core.api.names import dns_label_problems

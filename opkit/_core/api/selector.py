@@ -7,8 +7,6 @@ Parsed selectors are hashable and print in canonical form. Whether a server supp
     fields     metadata.name=web, status.phase!=Running
 """
 
-from __future__ import annotations
-
 import dataclasses
 import enum
 import re

@@ -1,7 +1,5 @@
 """Define the labels and annotations by which other tools find the objects that they may delete."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 from collections.abc import Callable, Mapping
@@ -25,7 +23,7 @@ def _is_apply_of(text: str, owner: Raw, child: Raw) -> bool:
         applied = json.loads(text)
         named = {**applied, "name": applied["metadata"]["name"]}
         namespace = applied["metadata"].get("namespace") or None
-    except (AttributeError, KeyError, TypeError, ValueError, RecursionError):
+    except AttributeError, KeyError, TypeError, ValueError, RecursionError:
         return False
 
     def describes(raw: Raw) -> bool:

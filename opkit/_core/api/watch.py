@@ -1,18 +1,14 @@
 """Describe the watch of a resource: which objects it selects, and which part of them it caches."""
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 from collections.abc import Callable, Iterable, Mapping
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from opkit._core.api.body import Body, Raw, metadata
 from opkit._core.api.patches import would_change
 from opkit._core.api.selector import AnyLabelSelector, FieldSelector, LabelSelector
-
-if TYPE_CHECKING:
-    from opkit._core.api.protocol import WatchScope
+lazy from opkit._core.api.protocol import WatchScope
 
 # `kubectl apply` stores a copy of the whole object here, including the data of a Secret.
 LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"

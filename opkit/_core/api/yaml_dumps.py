@@ -1,9 +1,9 @@
 """Make PyYAML dump opkit's subclasses of `dict` and `str` as plain values. It looks up the exact type."""
 
-from __future__ import annotations
-
 import functools
 from typing import Any, Self
+
+lazy from yaml.representer import SafeRepresenter
 
 
 class DumpableDict(dict[str, Any]):
@@ -19,8 +19,6 @@ class DumpableDict(dict[str, Any]):
 @functools.cache
 def dump_plainly(cls: type[dict[str, Any] | str]) -> None:
     """Register a class with every dumper that has no representer for it."""
-    from yaml.representer import SafeRepresenter
-
     # A dumper that has added a representer has its own copy of the table.
     dumpers = [SafeRepresenter]
     while dumpers:

@@ -2,8 +2,6 @@
 Derive a valid Lease name and Event `reportingComponent` from the operator's name, which can be any printable string.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 

@@ -4,8 +4,6 @@ Define the settings: a tree of dataclasses that startup handlers can change and 
 All durations are in seconds.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import enum
 import functools
@@ -15,6 +13,8 @@ import types
 import typing
 from collections.abc import Mapping
 from typing import Any
+
+lazy import kopf
 
 from opkit._core.reconcile.retry import Retry
 from opkit.errors import shortened
@@ -698,8 +698,6 @@ class Settings(Group):
         """
         existing = self.__dict__.get("_kopf")
         if existing is None:
-            import kopf
-
             existing = self.__dict__["_kopf"] = kopf.OperatorSettings()
         return existing
 

@@ -1,7 +1,5 @@
 """Define how the test tools change an operator's behavior."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable
 

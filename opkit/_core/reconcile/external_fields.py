@@ -1,7 +1,5 @@
 """Track which status fields of a kind hold the IDs of external resources (rule 24.7)."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """Define the error of a run that could not read whose an external resource is."""
 
-from __future__ import annotations
-
 from opkit.errors import OutcomeUnknown
 
 

@@ -1,7 +1,5 @@
 """Describe the outcome of a reconcile, for the retry policy, observers, `opkit explain` and tests."""
 
-from __future__ import annotations
-
 import dataclasses
 import enum
 from typing import Any

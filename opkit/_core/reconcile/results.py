@@ -1,7 +1,5 @@
 """Define the return values of handlers: `opkit.success(...)` and `opkit.failure(...)`."""
 
-from __future__ import annotations
-
 import dataclasses
 import datetime
 import math

@@ -1,7 +1,5 @@
 """Define the backoff policy for failed reconciles."""
 
-from __future__ import annotations
-
 import dataclasses
 import math
 

@@ -1,7 +1,5 @@
 """Enumerate the reasons why an object is reconciled, and why a delete handler is called."""
 
-from __future__ import annotations
-
 import enum
 
 

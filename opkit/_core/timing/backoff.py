@@ -1,7 +1,5 @@
 """Compute exponential backoffs and rate limits. Nothing here sleeps or reads a clock."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 

@@ -6,8 +6,6 @@ all waits are virtual, including those in user code. Only code outside the loop 
 watchdog) reads the system's monotonic clock.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import datetime

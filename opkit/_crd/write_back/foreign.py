@@ -1,12 +1,11 @@
 """Write the models of a kind with `crd=False`, whose stored objects must not get the models' defaults."""
 
-from __future__ import annotations
-
 import contextlib
 from typing import Any
 
 from opkit._crd.write_back.readings import Reading
 from opkit._crd.write_back.snapshots import Snapshot, is_pydantic, serial_of, take_snapshot
+lazy from opkit._crd.write_back.merge import Merge
 
 
 def link_models(snapshot: Snapshot, reading: Reading) -> None:
@@ -35,8 +34,6 @@ def _restored(snapshot: Snapshot, now: Any) -> Any:
     if snapshot.children is None:
         return now
     if link := getattr(getattr(snapshot.value, "__pydantic_fields_set__", None), "reading", None):
-        from opkit._crd.write_back.merge import Merge  # loads pydantic
-
         origins = (
             origin
             for origin in link[0].origin.walk()

@@ -4,8 +4,6 @@ Decide which stored list item a copied or newly built item replaces. Each step i
 A name alone does not identify an item: two mounts of one volume share it, and so can two environment variables.
 """
 
-from __future__ import annotations
-
 import collections
 import contextlib
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence

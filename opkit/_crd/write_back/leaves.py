@@ -1,7 +1,5 @@
 """Flatten JSON values, so that they can be compared and hashed in part."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -4,8 +4,6 @@ Merge three versions of a value: the stored JSON, the JSON of the model as it wa
 Where the last two agree, the handler has edited nothing, and the stored JSON is written. Import this module lazily.
 """
 
-from __future__ import annotations
-
 import collections
 import datetime
 from collections.abc import Iterable, Sequence

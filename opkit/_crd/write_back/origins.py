@@ -1,7 +1,5 @@
 """Link each part of a model to the stored JSON that it was read from. Import this module lazily."""
 
-from __future__ import annotations
-
 import collections
 import contextlib
 import dataclasses

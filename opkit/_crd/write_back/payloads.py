@@ -1,10 +1,8 @@
 """Restore the unedited parts of the models inside a merge patch or a body that a handler has built from dicts."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterator, Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from opkit._core.api.body import LEAVES, Raw
 from opkit._core.api.patch_fields import Path, fields_of, value_at
@@ -13,10 +11,11 @@ from opkit._crd.write_back.foreign import without_defaults
 from opkit._crd.write_back.leaves import leaves
 from opkit._crd.write_back.readings import ObjectReadings, Reading
 from opkit._crd.write_back.snapshots import Snapshot, serial_of
+lazy from opkit._crd.write_back.merge import Merge
+lazy from opkit._crd.write_back.origins import Origin
 
-if TYPE_CHECKING:
-    from opkit._crd.write_back.merge import Merge
-    from opkit._crd.write_back.origins import Origin
+# A dataclass evaluates its annotations, so an alias keeps this import lazy.
+type _Merge = Merge
 
 
 def restored_patch(
@@ -70,8 +69,6 @@ def restored_body(snapshot: Snapshot, now: Raw, readings: ObjectReadings) -> Raw
 
 
 def _merge_of(readings: list[Reading], *, is_admission: bool = False, is_explicit: bool = False) -> Merge:
-    from opkit._crd.write_back.merge import Merge  # loads pydantic
-
     return Merge(readings, is_admission=is_admission, is_explicit=is_explicit)
 
 
@@ -103,7 +100,7 @@ def _replacement(merge: Merge, snapshot: Snapshot, now: Any, place: Origin | Non
 class _PatchWalk:
     """Walk the maps of a merge patch. The server keeps their other fields, so undeclared ones are not sent."""
 
-    merge: Merge
+    merge: _Merge
     omits_defaults: bool
 
     def restored(self, snapshot: Snapshot, now: Any, place: Origin | None, done: Any, is_in_model: bool = False) -> Any:

@@ -1,15 +1,11 @@
 """Record the models that one handler call has received. The record is cheap, because most are never written back."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from opkit._crd.write_back.snapshots import take_snapshot
-
-if TYPE_CHECKING:
-    from opkit._crd.write_back.origins import Origin
+lazy from opkit._crd.write_back.origins import Origin, read_origin
 
 
 class Reading:
@@ -25,8 +21,6 @@ class Reading:
     @functools.cached_property
     def origin(self) -> Origin:
         """Return the origin of the whole model."""
-        from opkit._crd.write_back.origins import read_origin  # loads pydantic
-
         return read_origin(self.part, self.type, self.stored, self.snapshot, is_foreign=self.is_foreign)
 
     @functools.cached_property

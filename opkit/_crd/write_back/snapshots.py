@@ -1,7 +1,5 @@
 """Record which Python objects a model consists of, to recognize each of them after an edit."""
 
-from __future__ import annotations
-
 import collections
 import dataclasses
 import itertools

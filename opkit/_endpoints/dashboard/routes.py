@@ -4,8 +4,6 @@ Serve the web UI at `/`, next to the status API.
 The document contains no operator data, so it needs no authentication; the API does.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 import secrets

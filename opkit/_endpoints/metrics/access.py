@@ -1,7 +1,5 @@
 """Require a bearer token for the metrics."""
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 

@@ -1,18 +1,13 @@
 """Expose opkit's metrics to `prometheus_client`, with histogram bucket bounds spelled as the Go client spells them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
-from typing import TYPE_CHECKING
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
 from prometheus_client.registry import Collector as _Collector
 
 from opkit._endpoints.metrics.families import ALL, Family
 from opkit._endpoints.metrics.samples import Buckets, Sample, read
-
-if TYPE_CHECKING:
-    from opkit._runtime.operator import Operator
+lazy from opkit._runtime.operator import Operator
 
 
 class Collector(_Collector):

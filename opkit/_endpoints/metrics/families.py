@@ -5,8 +5,6 @@ The first metrics have the same names, labels and buckets as those of controller
 dashboards and alerts work.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from typing import Literal
 

@@ -4,11 +4,8 @@ Serve `/metrics` in the Prometheus text format, including the user's own `promet
 Samples are read in the event loop and rendered in a thread. Concurrent scrapes share one rendering.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Iterator, Mapping
-from typing import TYPE_CHECKING
 
 import aiohttp.web
 import prometheus_client
@@ -20,9 +17,7 @@ from opkit._endpoints.metrics.families import Family
 from opkit._endpoints.metrics.samples import Sample, read, versions
 from opkit._endpoints.server.routes import RouteGroup
 from opkit._logging import get_logger
-
-if TYPE_CHECKING:
-    from opkit._runtime.operator import Operator
+lazy from opkit._runtime.operator import Operator
 
 logger = get_logger("opkit.metrics")
 

@@ -5,8 +5,6 @@ This blocks the event loop, so it reads only sizes, counters and queues, never o
 from objects, so the number of series does not grow with the number of objects.
 """
 
-from __future__ import annotations
-
 import collections
 import datetime
 import functools
@@ -15,7 +13,7 @@ import itertools
 import math
 import platform
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from opkit._core.api.body import identity, metadata
 from opkit._core.config.settings import LeaderElectionMode, Role
@@ -27,11 +25,9 @@ from opkit._endpoints.server.lag import meter as lag_meter
 from opkit._endpoints.status.controllers import ControllerSnapshot, snapshots
 from opkit._endpoints.status.hosted import HostedSnapshot
 from opkit._version import __version__
-
-if TYPE_CHECKING:
-    from opkit._runtime.kopf.objects import KopfObject
-    from opkit._runtime.manager.served_resource import ServedResource
-    from opkit._runtime.operator import Operator
+lazy from opkit._runtime.kopf.objects import KopfObject
+lazy from opkit._runtime.manager.served_resource import ServedResource
+lazy from opkit._runtime.operator import Operator
 
 
 class Buckets(NamedTuple):

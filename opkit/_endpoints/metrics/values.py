@@ -1,7 +1,5 @@
 """Look up a single metric value by name and labels, for tests."""
 
-from __future__ import annotations
-
 import difflib
 from collections.abc import Mapping, Sequence
 

@@ -1,7 +1,5 @@
 """Parse the listen addresses given in command line options."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 import urllib.parse

@@ -4,8 +4,6 @@ Load and reload a TLS certificate from a directory with `tls.crt` and `tls.key`,
 New connections use the latest valid pair. An invalid pair is logged once, counted and ignored.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

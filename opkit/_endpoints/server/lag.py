@@ -4,8 +4,6 @@ Measure the event loop's lag.
 The probes, metrics and status API share one meter per process. It costs one timer per second while in use.
 """
 
-from __future__ import annotations
-
 from opkit._core.timing.clock import Clock, LoopClock
 from opkit._endpoints.server.shared_task import SharedTask
 

@@ -1,7 +1,5 @@
 """Group HTTP endpoints that have the same address onto one listening socket, and open and close those sockets."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

@@ -5,8 +5,6 @@ When a request is not valid HTTP, aiohttp quotes the offending bytes, which can 
 response. It has no option against that, so these subclasses replace both messages.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

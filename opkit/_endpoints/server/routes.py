@@ -1,19 +1,17 @@
 """Define groups of HTTP routes that can share a port."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING
+from ssl import SSLContext
+
+lazy from aiohttp.web import RouteDef
 
 from opkit._endpoints.server.address import Address
 
-if TYPE_CHECKING:
-    from ssl import SSLContext
-
-    from aiohttp.web import RouteDef
+# A dataclass evaluates its annotations, so an alias keeps this import lazy.
+type _RouteDef = RouteDef
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -22,7 +20,7 @@ class RouteGroup:
 
     name: str
     """The name of these routes in log messages, such as "probes" in "Serving probes at 127.0.0.1:8080"."""
-    routes: tuple[RouteDef, ...]
+    routes: tuple[_RouteDef, ...]
     """The aiohttp route definitions. GET routes also serve HEAD."""
     lifespan: Callable[[], contextlib.AbstractAsyncContextManager[object]] = contextlib.nullcontext
     """

@@ -1,7 +1,5 @@
 """Share one background task, such as a measurement, among several endpoints."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Coroutine

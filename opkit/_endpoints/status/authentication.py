@@ -8,8 +8,6 @@ A session maps a random cookie to the token that a browser signed in with; the t
 Sessions are kept in memory, so a restart ends them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import collections
 import hashlib

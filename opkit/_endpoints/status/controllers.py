@@ -5,24 +5,18 @@ A request is running, due (ready to start) or scheduled (for later). A request f
 reconciled is not counted separately from that reconcile.
 """
 
-from __future__ import annotations
-
 import collections
 import enum
 from collections.abc import Iterator
 from operator import attrgetter
-from typing import TYPE_CHECKING
 
 from opkit._core.api.body import Raw
 from opkit._core.reconcile.triggers import Trigger
 from opkit._workqueue.coordinator import ControllerQueue
 from opkit._workqueue.queue import InMemoryQueue
 from opkit._workqueue.requests import RESYNC_ONLY, Request
-
-if TYPE_CHECKING:
-    from opkit._runtime.manager.served_resource import Controller, ServedResource
-    from opkit._runtime.operator import Operator
-
+lazy from opkit._runtime.manager.served_resource import Controller, ServedResource
+lazy from opkit._runtime.operator import Operator
 
 _triggers = attrgetter("triggers")
 

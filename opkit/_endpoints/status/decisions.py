@@ -5,8 +5,6 @@ Repeated entries, such as retries of the same failure, are collapsed into one li
 and after an external change to the object are never collapsed together, so the effects of that change are always shown.
 """
 
-from __future__ import annotations
-
 import datetime
 import itertools
 import math

@@ -1,11 +1,9 @@
 """Look up one object's state and its recent events, reconciles and writes, or explain why the object is unknown."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from opkit._core.api.body import Raw, finalizers, identity, metadata, reference
 from opkit._core.api.resource import ResourceSelector
@@ -14,11 +12,9 @@ from opkit._endpoints.status.controllers import snapshots_of
 from opkit._endpoints.status.hosted import HostedSnapshot
 from opkit._endpoints.status.objects import row
 from opkit._runtime.resource.undeclared_finalizers import describe
-
-if TYPE_CHECKING:
-    from opkit._runtime.kopf.objects import KopfObject
-    from opkit._runtime.manager.served_resource import ServedResource
-    from opkit._runtime.operator import Operator
+lazy from opkit._runtime.kopf.objects import KopfObject
+lazy from opkit._runtime.manager.served_resource import ServedResource
+lazy from opkit._runtime.operator import Operator
 
 # The maximum number of namespaces or resources named in a message.
 _MAX_NAMES = 10

@@ -4,16 +4,12 @@ Group failing objects by error message.
 Messages that differ only in words with digits (times, counters and generated names) belong to one group.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from opkit._endpoints.status.objects import Listing, Query, group_id, listings
-
-if TYPE_CHECKING:
-    from opkit._runtime.operator import Operator
+lazy from opkit._runtime.operator import Operator
 
 MAX_EXAMPLES = 5
 """The number of example objects listed for each error message."""

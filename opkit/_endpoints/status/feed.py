@@ -5,8 +5,6 @@ The data is checked for changes once per second. Nothing is computed for a clien
 is eventually disconnected.
 """
 
-from __future__ import annotations
-
 import asyncio
 import collections
 import contextlib
@@ -70,7 +68,7 @@ class EventStreams:
                     self._overviews() if place is None else self._decisions(*place)
                 ) as events:
                     await _send(response, events, request.app[CLOSING])
-        except (ConnectionError, TimeoutError):
+        except ConnectionError, TimeoutError:
             pass  # the client disconnected or stopped reading
         finally:
             self._open -= 1

@@ -1,7 +1,5 @@
 """Format durations, local times, tables and the causes of reconciles for display."""
 
-from __future__ import annotations
-
 import datetime
 from collections.abc import Collection, Sequence
 

@@ -1,18 +1,14 @@
 """Describe the work of hosted kopf handlers in the terms of the status API, as the controller `kopf`."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from opkit._core.api.body import identity, is_deleting, metadata
 from opkit._core.timing.clock import Clock, time_of
 from opkit._endpoints.status.controllers import ObjectState
 from opkit._endpoints.status.formatting import describe_triggers
-
-if TYPE_CHECKING:
-    from opkit._runtime.kopf.host import KopfHost
-    from opkit._runtime.kopf.objects import KopfObject, Run
-    from opkit._runtime.operator import Operator
+lazy from opkit._runtime.kopf.host import KopfHost
+lazy from opkit._runtime.kopf.objects import KopfObject, Run
+lazy from opkit._runtime.operator import Operator
 
 _TRIGGERS = {"create": "ADDED", "resume": "ADDED", "update": "MODIFIED", "event": "MODIFIED", "delete": "FINALIZER"}
 

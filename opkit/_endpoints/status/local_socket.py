@@ -4,21 +4,20 @@ Serve the status API on a Unix socket, so that `opkit status` and `opkit explain
 The HTTP server is imported on the first connection. If the socket cannot be created, the operator runs without it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket
 from collections.abc import AsyncIterator, Callable
-from typing import TYPE_CHECKING
 
 from opkit._endpoints.status import sockets
 from opkit._endpoints.status.recent import RecentCounters
 from opkit._logging import get_logger
-
-if TYPE_CHECKING:
-    from opkit._endpoints.server.routes import RouteGroup
-    from opkit._runtime.operator import Operator
+lazy from opkit._endpoints.server.listeners import serving
+lazy from opkit._endpoints.server.routes import RouteGroup
+lazy from opkit._endpoints.status import routes
+lazy from opkit._endpoints.status.authentication import Authenticator
+lazy from opkit._endpoints.status.state import OperatorStatus
+lazy from opkit._runtime.operator import Operator
 
 logger = get_logger("opkit.http")
 
@@ -33,10 +32,6 @@ async def serving_status(operator: Operator) -> AsyncIterator[None]:
     recent = RecentCounters(operator._internals.counters)
 
     def load() -> RouteGroup:
-        from opkit._endpoints.status import routes
-        from opkit._endpoints.status.authentication import Authenticator
-        from opkit._endpoints.status.state import OperatorStatus
-
         # Only this user can connect, so no token is needed.
         return routes.route_group(OperatorStatus(operator, recent), Authenticator())
 
@@ -82,8 +77,6 @@ async def _serve(listener: socket.socket, load: Load) -> None:
         loop.remove_reader(listener)
     # Import in a thread, to avoid blocking the loop of a busy operator.
     group = await asyncio.to_thread(load)
-    from opkit._endpoints.server.listeners import serving
-
     async with serving([group]) as runner:
         assert runner.server is not None
         server = await loop.create_unix_server(runner.server, sock=listener)

@@ -5,8 +5,6 @@ Rows are ordered by controller, then by when the object was first seen or entere
 when the page is full, and regularly yields to the event loop.
 """
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import functools
@@ -14,7 +12,7 @@ import hashlib
 import re
 import urllib.parse
 from collections.abc import AsyncIterator, Callable, Mapping
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from opkit._core.api.body import Raw, is_deleting, metadata, reference
 from opkit._core.timing.clock import Clock, time_of
@@ -23,9 +21,7 @@ from opkit._endpoints.status.formatting import describe_triggers
 from opkit._endpoints.status.hosted import HostedSnapshot
 from opkit._runtime.recorder.failure_events import normalize_message
 from opkit._workqueue.requests import Request
-
-if TYPE_CHECKING:
-    from opkit._runtime.operator import Operator
+lazy from opkit._runtime.operator import Operator
 
 MAX_PAGE_SIZE = 1000
 """The maximum number of objects in one page of results."""

@@ -1,11 +1,9 @@
 """Summarize an operator's controllers, watches and `@opkit.poll` handlers for `/api/v1/overview`."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from opkit._core.config.settings import Role
 from opkit._endpoints.health import readiness
@@ -17,11 +15,8 @@ from opkit._registry.plan.printing import short_path
 from opkit._runtime.resource.undeclared_finalizers import describe
 from opkit._version import __version__
 from opkit.errors import shortened
-
-if TYPE_CHECKING:
-    from opkit._leaderelection.leadership import Leadership
-    from opkit._registry.plan.parts import ControllerPlan
-    from opkit._runtime.operator import Operator
+lazy from opkit._registry.plan.parts import ControllerPlan
+lazy from opkit._runtime.operator import Operator
 
 _SLICE = 5000
 

@@ -2,8 +2,6 @@
 Compute each controller's reconcile rates and durations over the last five minutes, from snapshots of its counters.
 """
 
-from __future__ import annotations
-
 import asyncio
 import collections
 import dataclasses

@@ -11,8 +11,6 @@ Define the routes of the read-only JSON status API.
     GET /sign-in                  exchange a bearer token for a session cookie
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Awaitable, Callable, Sequence

@@ -4,8 +4,6 @@ Create and find the Unix sockets of the operators that this user runs on this ma
 Each process has one socket in a directory that only the user can open. Stale sockets are removed when found.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import stat
@@ -99,7 +97,7 @@ def _clean_up(folder: Path) -> None:
     for path in _found_in(folder):
         try:
             os.kill(pid_of(path), 0)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             _is_alive(path)  # the process may be alive in another container
 
 

@@ -4,12 +4,10 @@ Provide an operator's status as JSON-compatible data.
 Error messages from handlers are truncated or hidden, according to `settings.ui.messages`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import Any, Protocol
 
 from opkit._core.timing.clock import LoopClock
 from opkit._endpoints.server.lag import meter
@@ -19,9 +17,7 @@ from opkit._endpoints.status.failures import failures
 from opkit._endpoints.status.objects import Query, page
 from opkit._endpoints.status.overview import overview
 from opkit._endpoints.status.recent import RecentCounters
-
-if TYPE_CHECKING:
-    from opkit._runtime.operator import Operator
+lazy from opkit._runtime.operator import Operator
 
 # Seconds for which a response is cached.
 _FRESH = 0.5

@@ -1,7 +1,5 @@
 """Check bearer tokens against a file that may change, such as a mounted Secret."""
 
-from __future__ import annotations
-
 import os
 
 from opkit._endpoints.status.authentication import Rejection, static_token_check

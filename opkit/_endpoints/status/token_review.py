@@ -6,13 +6,11 @@ or `/metrics`. Neither changes the cluster, so replicas that are not the leader 
 limit the load on the API server.
 """
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import hashlib
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import aiohttp.web
 
@@ -23,9 +21,7 @@ from opkit._endpoints.server.routes import RouteGroup
 from opkit._endpoints.status.authentication import INVALID_TOKEN, Rejection
 from opkit._logging import get_logger
 from opkit.errors import ApiError, NotFound
-
-if TYPE_CHECKING:
-    from opkit._runtime.operator import Operator
+lazy from opkit._runtime.operator import Operator
 
 logger = get_logger("opkit.http")
 

@@ -1,7 +1,5 @@
 """Read and write the `caBundle` fields of an operator's webhook configurations and converted CRDs."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterator
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Generate, encode and load the certificates of `--webhook-certs auto` and `--metrics-tls auto`."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import dataclasses
@@ -115,7 +113,7 @@ def parse_bundle(encoded: str | None) -> tuple[x509.Certificate, ...]:
     """Return the certificates in base64-encoded PEM, or none if it is invalid."""
     try:
         return tuple(x509.load_pem_x509_certificates(base64.b64decode(encoded or "")))
-    except (ValueError, x509.InvalidVersion):
+    except ValueError, x509.InvalidVersion:
         return ()
 
 
@@ -126,7 +124,7 @@ def _load_pair(data: Mapping[str, str], name: str) -> KeyPair:
         key = serialization.load_pem_private_key(base64.b64decode(data.get(f"{name}.key") or ""), None)
         if isinstance(key, ec.EllipticCurvePrivateKey) and key.public_key() == certificates[0].public_key():
             return KeyPair(certificates[0], key)
-    except (ValueError, TypeError, exceptions.UnsupportedAlgorithm):
+    except ValueError, TypeError, exceptions.UnsupportedAlgorithm:
         pass
     raise ValueError(f"{name}.key is missing or is not the EC key of {name}.crt")
 

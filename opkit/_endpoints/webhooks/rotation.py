@@ -12,8 +12,6 @@ server trusts whichever certificate a replica serves:
 These waits use monotonic time, so they do not depend on the replicas' clocks agreeing.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses
@@ -23,7 +21,6 @@ import logging
 import math
 import ssl
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING
 
 from cryptography import x509
 
@@ -39,9 +36,7 @@ from opkit._endpoints.webhooks.bundles import Service, Target, targets
 from opkit._endpoints.webhooks.pki import Chain, KeyPair
 from opkit._logging import get_logger
 from opkit.errors import AlreadyExists, ApiError, Conflict, CredentialsError, Invalid, NotFound
-
-if TYPE_CHECKING:
-    from opkit._runtime.operator import Operator
+lazy from opkit._runtime.operator import Operator
 
 logger = get_logger("opkit.webhooks")
 

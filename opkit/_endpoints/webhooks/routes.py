@@ -4,15 +4,13 @@ Serve an operator's webhooks at /validate/NAME, /mutate/NAME and /convert/CRD.
 Reviews can contain Secrets, so no error response or log record quotes a request.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import json
 import math
 import re
 import traceback
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import aiohttp.http
 import aiohttp.web
@@ -22,9 +20,7 @@ from opkit._core.counters import WebhookCounters
 from opkit._endpoints.server.routes import RouteGroup
 from opkit._logging import get_logger
 from opkit._runtime.webhooks.reviews import MalformedReview
-
-if TYPE_CHECKING:
-    from opkit._runtime.operator import Operator
+lazy from opkit._runtime.operator import Operator
 
 logger = get_logger("opkit.webhooks")
 
@@ -153,7 +149,7 @@ async def _read(request: aiohttp.web.Request, timeout: float) -> bytes:
                 return b"".join(chunks)
     except TimeoutError:
         raise _Rejected(408, f"the body did not arrive within {timeout:g} s") from None
-    except (aiohttp.web.RequestPayloadError, aiohttp.http.HttpProcessingError, OSError):
+    except aiohttp.web.RequestPayloadError, aiohttp.http.HttpProcessingError, OSError:
         raise _Rejected(400, "the body is incomplete, or does not match its transfer or content encoding") from None
     raise _Rejected(413, f"the body is larger than {MAX_BODY // 1024**2} MiB")
 

@@ -5,13 +5,10 @@ The port is bound at once, so that a conflict is reported early. Connections are
 called, because with `--processes` all children share the socket, and a starting one must leave them to the others.
 """
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import ssl
 from collections.abc import AsyncIterator, Callable, Sequence
-from typing import TYPE_CHECKING
 
 import aiohttp.web
 
@@ -19,9 +16,7 @@ from opkit._endpoints.server import listeners
 from opkit._endpoints.server.address import Address
 from opkit._endpoints.webhooks.routes import route_group
 from opkit._logging import get_logger
-
-if TYPE_CHECKING:
-    from opkit._runtime.operator import Operator
+lazy from opkit._runtime.operator import Operator
 
 logger = get_logger("opkit.webhooks")
 

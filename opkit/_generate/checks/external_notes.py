@@ -1,7 +1,5 @@
 """Find the uses of the `external` argument that would fail or leak, for `opkit check` and `opkit generate`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from opkit._core.api.body import Raw

@@ -1,7 +1,5 @@
 """Find what keeps `health=True` from working as expected, for `opkit check` and `opkit generate`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from opkit._core.api.resource import ResourceSelector
@@ -9,6 +7,7 @@ from opkit._files.crd_files import is_v1
 from opkit._generate.kinds import Kinds
 from opkit._registry.plan.parts import ControllerPlan, Handler
 from opkit._registry.plan.plan import Plan
+lazy from opkit._crd.health_checks import version_gaps
 
 
 def problems(plan: Plan, kinds: Kinds) -> Iterator[tuple[Handler, str]]:
@@ -31,9 +30,6 @@ def _handler_problems(controller: ControllerPlan) -> Iterator[str]:
 
 
 def _crd_problems(resource: ResourceSelector, kinds: Kinds) -> Iterator[str]:
-    # Imported lazily, to keep `opkit check` quick for other operators.
-    from opkit._crd.health_checks import version_gaps
-
     kind = kinds.get(resource)
     if kind is None or kind.definition is None:
         yield f"the CRD of {resource} could not be checked; pass it with --crds, or save it beside the handlers"
@@ -45,5 +41,5 @@ def _crd_problems(resource: ResourceSelector, kinds: Kinds) -> Iterator[str]:
                 place = f"{version['name']} of the CRD {kind}"
                 try:
                     yield from (f"in {place}, {cause}; {fix}" for cause, fix in version_gaps(version))
-                except (AttributeError, TypeError):  # no server has validated the file
+                except AttributeError, TypeError:  # no server has validated the file
                     yield f"{place} is malformed; `kubectl apply --dry-run=server` shows where"

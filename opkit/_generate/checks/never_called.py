@@ -4,8 +4,6 @@ Find the declarations that can never take effect, for `opkit check` and `opkit g
 These are warnings, because the rest of the operator works. A resource that may exist in some cluster is not reported.
 """
 
-from __future__ import annotations
-
 import difflib
 from collections.abc import Iterator
 

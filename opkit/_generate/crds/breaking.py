@@ -1,7 +1,5 @@
 """Compare two revisions of a CRD, and list the changes that can lose or invalidate stored data, or break clients."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from opkit._core.api.body import Raw

@@ -4,8 +4,6 @@ List the CEL rules that can reject stored objects after a schema change.
 Rules are not evaluated. A rule is harmless if it existed before, and the values that it reads look the same to it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple

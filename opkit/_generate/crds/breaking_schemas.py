@@ -4,8 +4,6 @@ List the ways in which a new schema prunes or rejects values that an old one sto
 A difference is reported unless it is known to be harmless, so an unknown keyword is reported too.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """Decide how CRDs of a given size can be installed, and describe those that exceed a limit."""
 
-from __future__ import annotations
-
 import base64
 import json
 import zlib

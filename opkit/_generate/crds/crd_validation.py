@@ -1,7 +1,5 @@
 """Validate generated CRDs offline, with the rules of the embedded API server."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from opkit._core.api.body import clone
@@ -12,6 +10,7 @@ from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.resources import named
 from opkit._registry.registry import Registry
 from opkit.errors import Problem, RegistrationError
+lazy from opkit._apiserver.crd_validation import crd
 
 
 def checked_plan(registry: Registry) -> Plan:
@@ -27,9 +26,6 @@ def checked_plan(registry: Registry) -> Plan:
 
 
 def _problems(registry: Registry, plan: Plan) -> Iterator[Problem]:
-    # Imported lazily, because it loads much of the API server.
-    from opkit._apiserver.crd_validation import crd
-
     places: dict[str, SourceLocation] = {}
     for one in declared_classes(registry.declarations):
         selector = named(one.function)

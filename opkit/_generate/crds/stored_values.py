@@ -1,7 +1,5 @@
 """Determine which values an API server stores under a CRD schema."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

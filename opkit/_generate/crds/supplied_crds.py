@@ -1,7 +1,5 @@
 """Compare the CRD files that a command or a test was given with the operator's classes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
@@ -12,6 +10,7 @@ from opkit._registry.plan.crd_ownership import classes_of, ownership_problem, un
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.printing import short_path
 from opkit.errors import Problem, RegistrationError
+lazy from opkit._generate.crds.breaking import breaking_changes
 
 
 def check_supplied_crds(plan: Plan, supplied: Iterable[tuple[Path, Raw]]) -> list[Problem]:
@@ -38,16 +37,13 @@ def _contradicted_classes(plan: Plan, supplied: Sequence[tuple[Path, Raw]]) -> I
 
 
 def _first_breaking_change(plan: Plan, supplied: Raw, generated: Raw) -> str | None:
-    # Imported lazily, because it loads much of the API server.
-    from opkit._generate.crds.breaking import breaking_changes
-
     if not is_v1(supplied):
         return "it can't be compared, because it is not apiextensions.k8s.io/v1"
     if any(conversion.name == generated["metadata"]["name"] for conversion in plan.conversions):
         generated = {**generated, "spec": {**generated["spec"], "conversion": {"strategy": "Webhook"}}}
     try:
         return next(breaking_changes(supplied, generated), None)
-    except (KeyError, TypeError, AttributeError):  # no server has validated the file
+    except KeyError, TypeError, AttributeError:  # no server has validated the file
         return "it can't be compared, because it is malformed"
 
 

@@ -1,7 +1,5 @@
 """Store the names and options with which an operator is installed in a cluster."""
 
-from __future__ import annotations
-
 import dataclasses
 import enum
 import hashlib

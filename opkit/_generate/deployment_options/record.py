@@ -1,7 +1,5 @@
 """Define the record of a deployment option, and derive its flags, container arguments and setting."""
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 from collections.abc import Callable, Iterable, Mapping

@@ -5,8 +5,6 @@ A record with `setting`, `is_argument` and `helm` takes a value from the flag, `
 operator's settings, without any other code.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import re
 

@@ -4,8 +4,6 @@ Assemble a chart's files, and decide which of those in its directory opkit may r
 Each generated file has a checksum of its path and text. A file that does not match its checksum is the user's.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import json

@@ -1,7 +1,5 @@
 """Connect the fields of an operator's manifests to the values of its chart."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from opkit._core.api.body import Raw

@@ -1,7 +1,5 @@
 """List the values of a chart: those of the deployment options, and those that only a chart has."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable
 
 from opkit._core.api.body import Raw

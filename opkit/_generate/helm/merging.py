@@ -1,7 +1,5 @@
 """Merge the variants of YAML documents into a Helm template that renders each one under its own conditions."""
 
-from __future__ import annotations
-
 import collections
 import dataclasses
 import re

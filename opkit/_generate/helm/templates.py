@@ -1,7 +1,5 @@
 """Build a chart's templates from the operator's manifests under each combination of its values."""
 
-from __future__ import annotations
-
 import dataclasses
 import importlib.resources
 import itertools

@@ -1,7 +1,5 @@
 """Generate a chart's values.yaml and values.schema.json."""
 
-from __future__ import annotations
-
 import contextlib
 import copy
 import dataclasses

@@ -1,7 +1,5 @@
 """Recognize kubeconfigs and private keys by their content, and the harmless files that have similar names."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import enum

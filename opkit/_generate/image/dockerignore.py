@@ -1,7 +1,5 @@
 """Generate the .dockerignore that keeps credentials out of an image, and report those that a project's lets in."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Find the build plugins that take a package's version from git, which an image build does not have."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Apply the patterns of a .dockerignore file, which differ from git's: each is relative to the build context."""
 
-from __future__ import annotations
-
 import dataclasses
 import fnmatch
 import posixpath

@@ -5,8 +5,6 @@ Write the Dockerfile of an operator, and locate the handlers in its image.
 (`OpkitSource`), unless the project's dependency file already says where to get it.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import os
@@ -22,6 +20,7 @@ from opkit._generate.image.python_version import PythonRequirements
 from opkit._generate.image.requirements import PROJECT
 from opkit._registry.plan.plan import Plan
 from opkit.errors import OpkitError
+lazy from opkit._crd import models
 
 # 65532 is the unprivileged user of distroless images.
 _DOCKERFILE = """\
@@ -149,8 +148,6 @@ def uses_kubernetes_models(plan: Plan) -> bool:
     types += [part.form for declaration in plan.classes for part in declaration.function.__opkit_parts__.values()]
     if plan.names_kubernetes_models or not types:
         return plan.names_kubernetes_models
-    from opkit._crd import models  # loads pydantic
-
     # An `opkit.Object` is no pydantic type. Its parts are in the list.
     return any(models.uses_kubernetes_models(type_) for type_ in types if not hasattr(type_, "__opkit_parts__"))
 

@@ -1,12 +1,12 @@
 """Describe how a project's dependencies or its existing Dockerfile would keep the operator's image from working."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re
 from collections.abc import Iterator
 from pathlib import Path
+
+lazy from packaging.version import InvalidVersion, Version
 
 from opkit import _kopf_version as kopf_version
 from opkit._generate.deployment_options.installation import Certificates, Installation
@@ -60,9 +60,6 @@ def missing_extra_notes(plan: Plan, source: BuildContext, installation: Installa
 
 def older_opkit_notes(folder: Path) -> Iterator[str]:
     """Yield a line for each file that gives the image an older opkit, which may lack the Deployment's options."""
-    # Imported lazily, because `opkit check` does not need it.
-    from packaging.version import InvalidVersion, Version
-
     for file, version in dict.fromkeys(_installed_versions(folder)):
         with contextlib.suppress(InvalidVersion):  # the build reports it
             if Version(version) < Version(__version__):

@@ -1,7 +1,5 @@
 """Map a project's layout to the Dockerfile instructions that install it. The table is at the end."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import posixpath

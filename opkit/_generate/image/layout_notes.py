@@ -1,7 +1,5 @@
 """Describe what a generated Dockerfile ignores or can't install in a project, and what to do about it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

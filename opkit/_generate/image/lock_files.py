@@ -1,20 +1,18 @@
 """List the packages of a uv.lock or poetry.lock, to find out what an image build needs. uv and Poetry install them."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import importlib.metadata
 import re
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
+
+lazy from packaging.requirements import Requirement
+lazy from packaging.tags import compatible_tags, cpython_tags
 
 from opkit._generate.image.requirements import POETRY_LOCK, PROJECT, UV_LOCK, name_in, read_toml, table_at
 from opkit._generate.image.wheel import DISTRIBUTION
-
-if TYPE_CHECKING:
-    from packaging.requirements import Requirement
 
 _LINUX_WHEEL = re.compile(r"-([\w.]+)-(\w+)-(?:any|[\w.]*manylinux[\w.]*)\.whl$")
 
@@ -53,9 +51,6 @@ def locked_packages(file: Path) -> list[LockedPackage]:
 
 def opkit_requirements(extras: Collection[str]) -> Iterator[tuple[Requirement, list[str]]]:
     """Yield what opkit requires with these extras, each with the extras that ask for it."""
-    # Imported lazily, because `opkit check` does not need it.
-    from packaging.requirements import Requirement
-
     for needed in map(Requirement, importlib.metadata.requires(DISTRIBUTION) or ()):
         asking = [extra for extra in extras if needed.marker and needed.marker.evaluate({"extra": extra})]
         if asking or not needed.marker:
@@ -75,9 +70,6 @@ def conflicts(packages: Sequence[LockedPackage], extras: Collection[str]) -> dic
 
 def without_wheel(packages: Iterable[LockedPackage], python: str) -> list[str]:
     """Return the names of the main packages that have wheels, but none for a Python such as 3.13."""
-    # Imported lazily, because `opkit check` does not need it.
-    from packaging.tags import compatible_tags, cpython_tags
-
     version = (3, int(python.split(".")[1]))
     tags = (*cpython_tags(version, [f"cp3{version[1]}"], ["any"]), *compatible_tags(version, platforms=["any"]))
     accepted = {(tag.interpreter, tag.abi) for tag in tags}

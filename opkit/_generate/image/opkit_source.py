@@ -1,7 +1,5 @@
 """Choose where a project installs opkit from, since it is not on PyPI: a wheel in the project, or a URL."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import filecmp

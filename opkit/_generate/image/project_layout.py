@@ -1,7 +1,5 @@
 """Read how a project declares its dependencies and its package. `install_steps` has the steps for each layout."""
 
-from __future__ import annotations
-
 import enum
 import os
 import posixpath

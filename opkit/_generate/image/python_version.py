@@ -1,12 +1,12 @@
 """Choose the Python of an image: one that opkit and the project accept."""
 
-from __future__ import annotations
-
 import configparser
 import contextlib
 import re
 from collections.abc import Iterator
 from pathlib import Path
+
+lazy from packaging.specifiers import InvalidSpecifier, SpecifierSet
 
 from opkit._generate.image.lock_files import locked_packages, without_wheel
 from opkit._generate.image.requirements import PROJECT, UV_LOCK, dependency_file, from_poetry, read_optional, read_toml
@@ -97,9 +97,6 @@ def _from_poetry_python(constraint: str) -> str:
 
 
 def _contains(source: str, constraint: str, version: str) -> bool:
-    # Imported lazily, because `opkit check` does not need it.
-    from packaging.specifiers import InvalidSpecifier, SpecifierSet
-
     try:
         return any(version in SpecifierSet(alternative) for alternative in constraint.split("|"))
     except InvalidSpecifier:

@@ -1,13 +1,13 @@
 """Read a project's dependency file, to find out which files its installation needs, and which kopf it would get."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import tomllib
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
+
+lazy from packaging.requirements import Requirement
 
 from opkit import _kopf_version as kopf_version
 from opkit._files import reader
@@ -136,9 +136,6 @@ def has_hashes(file: Path) -> bool:
 
 def kopf_conflict(file: Path, python: str) -> str | None:
     """Describe the requirements of a dependency file that exclude every supported kopf on this Python, if any."""
-    # Imported lazily, because `opkit check` does not need it.
-    from packaging.requirements import Requirement
-
     image = {**_LINUX, "python_version": ".".join(python.split(".")[:2]), "python_full_version": python}
     allowed, found = set(kopf_version.VERSIONS), []
     for place, text in requirements_in(file):
@@ -181,7 +178,7 @@ def _lines(file: Path, seen: set[Path]) -> Iterator[tuple[Path, str]]:
     seen.add(file.resolve())
     try:
         text = reader.read_text(file)
-    except (OSError, reader.FileError):
+    except OSError, reader.FileError:
         return  # a URL, or a mistake that the build reports
     for line in re.sub(r"(^|[ \t])#.*", "", text, flags=re.MULTILINE).replace("\\\n", " ").splitlines():
         if included := _INCLUDE.fullmatch(line.strip()):

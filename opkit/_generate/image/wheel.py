@@ -5,8 +5,6 @@ The wheel is made from the imported package and its installed metadata, so build
 or source checkout.
 """
 
-from __future__ import annotations
-
 import base64
 import csv
 import hashlib

@@ -5,8 +5,6 @@ A file is opkit's if it starts with the comment that `opkit generate` writes. No
 stale.
 """
 
-from __future__ import annotations
-
 import difflib
 import re
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping
@@ -102,7 +100,7 @@ def breaking_crd_changes(
             changes = list(breaking_changes(there, definition)) if there else []
         except reader.FileError as error:
             changes = [f"the new CRD cannot be compared with the previous one: {error}"]
-        except (KeyError, TypeError, AttributeError):
+        except KeyError, TypeError, AttributeError:
             changes = [f"the new CRD cannot be compared with the previous one: {path} does not contain a CRD"]
         except OSError as error:
             raise OpkitError(f"cannot read {path}: {error.strerror}") from error

@@ -1,7 +1,5 @@
 """Assemble an operator's manifests, as files or as one stream for kubectl."""
 
-from __future__ import annotations
-
 import dataclasses
 import enum
 from collections.abc import Iterable, Sequence

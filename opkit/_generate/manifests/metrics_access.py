@@ -1,7 +1,5 @@
 """Generate the role and the credentials with which Prometheus reads metrics that need a token."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from opkit._core.api.body import Raw

@@ -4,8 +4,6 @@ Generate the Service, ServiceMonitor and PrometheusRule for the Prometheus Opera
 The alert rules come from `alerts.yaml`, and are restricted to the operator's own namespace and job.
 """
 
-from __future__ import annotations
-
 import functools
 import importlib.resources
 import re

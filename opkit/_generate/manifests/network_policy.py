@@ -1,7 +1,5 @@
 """Generate the NetworkPolicy that limits who can connect to the operator's pods."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from opkit._core.api.body import Raw

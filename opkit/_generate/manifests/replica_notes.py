@@ -1,7 +1,5 @@
 """Describe what an eviction can do to a Deployment without a Lease or without a PodDisruptionBudget."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

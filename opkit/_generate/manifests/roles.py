@@ -1,7 +1,5 @@
 """Generate the operator's ServiceAccount, roles and role bindings."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from opkit._core.api.body import Raw

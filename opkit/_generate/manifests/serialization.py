@@ -5,8 +5,6 @@ PyYAML and kubectl disagree about some unquoted scalars (only one reads `1e3` as
 quoted.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterable

@@ -1,7 +1,5 @@
 """Generate the viewer and editor ClusterRoles, which a cluster's administrator binds to the operator's users."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from opkit._core.api.body import Raw
@@ -95,7 +93,7 @@ def _has_unprotected_status(kind: RbacKind) -> bool:
             "status" in schema.get("properties", ()) or schema.get("x-kubernetes-preserve-unknown-fields")
             for schema in schemas
         )
-    except (KeyError, TypeError, AttributeError):  # no server has validated the file
+    except KeyError, TypeError, AttributeError:  # no server has validated the file
         return True
 
 

@@ -1,7 +1,5 @@
 """Compare generated webhooks with the previous ones, and describe the changes that applying them would hide."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path

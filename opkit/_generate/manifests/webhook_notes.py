@@ -1,7 +1,5 @@
 """Describe what the user must add or know before applying the manifests of an operator with webhooks."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import textwrap

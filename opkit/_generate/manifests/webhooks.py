@@ -4,8 +4,6 @@ Generate the manifests that connect the API server to an operator's webhooks.
 None of them has a `caBundle`. The operator or cert-manager writes it, and a later `kubectl apply` leaves it alone.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from opkit._core.api.body import Raw

@@ -4,8 +4,6 @@ Generate the operator's Namespace, Lease, Deployment and PodDisruptionBudget.
 The pods meet the `restricted` Pod Security level.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Any

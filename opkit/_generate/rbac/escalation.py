@@ -1,7 +1,5 @@
 """Point out the roles and bindings that the API server lets an operator write only with `escalate` or `bind`."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterable, Iterator, Mapping
 

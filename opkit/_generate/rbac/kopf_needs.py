@@ -1,7 +1,5 @@
 """Find the resources that hosted kopf handlers name, and describe the permissions that can't be derived from them."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 

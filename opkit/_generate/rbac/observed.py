@@ -1,7 +1,5 @@
 """Grant kopf handlers the requests in `--observed`, which they can't declare, and report what that option changes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 from opkit._generate.deployment_options.installation import Installation

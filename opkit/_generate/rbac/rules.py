@@ -4,8 +4,6 @@ Derive the minimal RBAC rules of an operator from its handlers and deployment op
 The rules must allow every API request that opkit makes. `tests/e2e/kube/test_generated.py` runs operators under them.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import itertools
 import re

@@ -1,7 +1,5 @@
 """Read and write the file in which `pytest --opkit-rbac` records API requests as RBAC rules."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Mapping
 from pathlib import Path
@@ -70,5 +68,5 @@ def is_recorded(file: Path) -> bool:
         return document.keys() == {"rules"} and all(
             rule.keys() == {"apiGroups", "resources", "verbs"} for rule in document["rules"]
         )
-    except (OSError, reader.FileError, ValueError, TypeError, AttributeError):
+    except OSError, reader.FileError, ValueError, TypeError, AttributeError:
         return False

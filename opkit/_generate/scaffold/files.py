@@ -1,7 +1,5 @@
 """Read the project templates, and substitute the new resource's names."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Derive the names of a new project's resource and operator."""
 
-from __future__ import annotations
-
 import builtins
 import dataclasses
 import keyword

@@ -1,7 +1,5 @@
 """Compare the manifests that grant or restrict access with those that were generated in a directory before."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Describe how to remove the installation that stays in the cluster when an operator gets another name or namespace."""
 
-from __future__ import annotations
-
 import contextlib
 import shlex
 from collections.abc import Iterable, Iterator

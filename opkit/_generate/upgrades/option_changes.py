@@ -1,7 +1,5 @@
 """Compare an installation with the previously generated one, and describe the changes that need the user's care."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ Keep an operator's CRDs and Namespace out of its kustomization, because deleting
 A kustomization that already has them keeps them: a GitOps tool would prune whatever disappears from it.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

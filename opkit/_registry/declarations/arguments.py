@@ -5,8 +5,6 @@ Signature checks, the runtime and the generated reference all use this list. Nev
 receive its object under it. A new argument is requested by its annotation.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import enum
 from collections.abc import Mapping

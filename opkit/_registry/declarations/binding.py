@@ -1,12 +1,11 @@
 """Read a handler's parameters, and find those that `functools.partial` has bound, which opkit must not fill."""
 
-from __future__ import annotations
-
 import functools
 import inspect
 import sys
 from collections.abc import Callable
 from typing import Any
+lazy import annotationlib
 
 
 def bound_names(function: Any) -> frozenset[str]:
@@ -53,11 +52,9 @@ def parameters_of(function: Callable[..., Any]) -> list[inspect.Parameter] | Non
     """Return the parameters of a function, or `None` if it has no readable signature."""
     options: dict[str, Any] = {}
     if sys.version_info >= (3, 14):
-        import annotationlib
-
         # Tolerate annotations whose names are imported only for type checkers.
         options["annotation_format"] = annotationlib.Format.FORWARDREF
     try:
         return list(inspect.signature(function, **options).parameters.values())
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return None

@@ -1,7 +1,5 @@
 """Record the arguments and source location of each decorator, unvalidated, for the compiler."""
 
-from __future__ import annotations
-
 import dataclasses
 import enum
 import sys

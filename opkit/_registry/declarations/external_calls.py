@@ -1,7 +1,5 @@
 """Find a handler's calls of its `external` argument in its source code."""
 
-from __future__ import annotations
-
 import ast
 import inspect
 import textwrap
@@ -36,5 +34,5 @@ def _is_external(node: ast.AST) -> bool:
 def _nodes(function: Any) -> list[ast.AST]:
     try:
         return list(ast.walk(ast.parse(textwrap.dedent(inspect.getsource(function)))))
-    except (OSError, TypeError, SyntaxError):
+    except OSError, TypeError, SyntaxError:
         return []

@@ -1,7 +1,5 @@
 """Read the handlers in kopf's default registry as declarations. kopf is used only if other code has imported it."""
 
-from __future__ import annotations
-
 import functools
 import inspect
 import sys
@@ -9,6 +7,7 @@ from typing import Any
 
 from opkit import _kopf_version as kopf_version
 from opkit._registry.declarations.declarations import KopfDeclaration, SourceLocation
+lazy from opkit._client.transport import kopf_adapter
 
 
 def kopf_declarations() -> list[KopfDeclaration]:
@@ -16,8 +15,6 @@ def kopf_declarations() -> list[KopfDeclaration]:
     if (kopf := imported_kopf()) is None:
         return []
     kopf_version.require_supported()
-    from opkit._client.transport import kopf_adapter
-
     found = kopf_adapter.registered(kopf.get_default_registry())
     return [KopfDeclaration(function=one.handler.fn, place=_place(one.handler.fn), source=one) for one in found]
 

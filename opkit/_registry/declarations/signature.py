@@ -5,8 +5,6 @@ Handlers are never called here. Client libraries are recognized by name without 
 only to check a TypedDict.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import enum
 import functools
@@ -16,6 +14,7 @@ import types
 import typing
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
+lazy import difflib
 
 from opkit._crd.library_objects import is_typed_model, model_name, model_resource, version_problem
 from opkit._crd.objects import Object, is_model
@@ -496,7 +495,7 @@ def filter_problems(part: FunctionFilter) -> list[str]:
         return [f"the filter {name} is {what}; filters must be synchronous functions"]
     try:
         signature = inspect.signature(function)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return []  # a builtin without a signature; errors appear when it is called
     counts = {FilterKind.UPDATE: (2,), FilterKind.DELETE: (1, 2)}.get(part.kind, (1,))
     if any(_binds(signature, count) for count in counts):
@@ -686,8 +685,6 @@ class _SignatureReader:
             return None
         if name in _KNOWN_ELSEWHERE:
             return _KNOWN_ELSEWHERE[name]
-        import difflib  # rarely needed
-
         # Require the same first letter: `match` is not a misspelled `patch`.
         candidates = sorted(known for known in self.role.known & ARGUMENTS.keys() if known[0] == name[0].lower())
         close = difflib.get_close_matches(name.lower(), candidates, n=1, cutoff=_ALIKE)

@@ -1,7 +1,5 @@
 """Load handlers from files, directories and modules into a registry."""
 
-from __future__ import annotations
-
 from opkit._registry.loader.arguments import forget_last, load, loaded_files
 from opkit._registry.loader.errors import LoadError
 

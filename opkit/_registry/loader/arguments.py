@@ -1,7 +1,5 @@
 """Load the files, directories and modules named on the command line. Errors in user code become `LoadError`."""
 
-from __future__ import annotations
-
 import importlib
 import importlib.util
 import os

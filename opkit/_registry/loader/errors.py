@@ -1,7 +1,5 @@
 """Convert import failures into one-line errors that point at the user's own code."""
 
-from __future__ import annotations
-
 import contextlib
 import linecache
 import os

@@ -1,7 +1,5 @@
 """Patch optional libraries without importing them: at once if they are loaded, or else when the handlers load them."""
 
-from __future__ import annotations
-
 import contextlib
 import sys
 from collections.abc import Callable, Collection, Iterator

@@ -1,7 +1,5 @@
 """Find an operator's modules and declarations when a test has already imported them. Nothing is imported here."""
 
-from __future__ import annotations
-
 import ast
 import contextlib
 import functools

@@ -5,8 +5,6 @@ User modules of the same name in other directories are hidden too. Library modul
 already imported from the same directory are reused.
 """
 
-from __future__ import annotations
-
 import contextlib
 import importlib
 import os

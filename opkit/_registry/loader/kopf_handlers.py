@@ -1,7 +1,5 @@
 """Attribute the handlers in kopf's global registry to the files that are being loaded."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 

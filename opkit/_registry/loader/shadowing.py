@@ -1,7 +1,5 @@
 """Find out whether a handler file would shadow an imported package of the same name beside it."""
 
-from __future__ import annotations
-
 import ast
 from collections.abc import Iterable, Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Resolve paths to Python files and locate the source of modules, without importing anything."""
 
-from __future__ import annotations
-
 import ast
 import functools
 import os
@@ -66,7 +64,7 @@ def parsed(file: Path) -> ast.Module:
     """Parse a Python file. Returns an empty tree if it is missing or invalid. The tree is shared."""
     try:
         return _parse(file.read_bytes())
-    except (OSError, SyntaxError, ValueError):
+    except OSError, SyntaxError, ValueError:
         return ast.Module([], [])
 
 

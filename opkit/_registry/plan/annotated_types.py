@@ -1,7 +1,5 @@
 """Find the types that the parameters of a program's handlers and filters are annotated with."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 

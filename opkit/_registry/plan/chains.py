@@ -1,7 +1,5 @@
 """Extend the references of each primary resource with those of the objects that it refers to (rule 13.23)."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterator, Sequence
 

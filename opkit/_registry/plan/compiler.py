@@ -4,8 +4,6 @@ Compile the recorded decorator calls (declarations) into a `Plan`, or raise `Reg
 An invalid declaration still takes part in the other checks, so that one mistake is reported only once.
 """
 
-from __future__ import annotations
-
 import collections
 import dataclasses
 import re

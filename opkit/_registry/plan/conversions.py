@@ -1,7 +1,5 @@
 """Compile the functions decorated with `@opkit.convert` into one conversion webhook per CRD."""
 
-from __future__ import annotations
-
 import dataclasses
 import itertools
 import re

@@ -1,7 +1,5 @@
 """Find the classes whose generated CRD may replace that of another project."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from opkit._core.api.body import Raw

@@ -1,11 +1,9 @@
 """Generate CRDs from the classes decorated with `@opkit.resource`. Problems are reported at the line of the class."""
 
-from __future__ import annotations
-
 import dataclasses
 import importlib.util
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.api.watch import Watch
@@ -16,9 +14,9 @@ from opkit._registry.declarations.declarations import ClassDeclaration, Declarat
 from opkit._registry.plan import options
 from opkit._registry.plan.parts import ResourcePlan
 from opkit._registry.plan.problems import Problems
-
-if TYPE_CHECKING:
-    from opkit._crd.builder import CrdNames
+lazy from opkit._crd import builder, health_schema
+lazy from opkit._crd.builder import CrdNames
+lazy from opkit._crd.columns import Column, Scale
 
 # The options that only a generated CRD can honor, with their defaults.
 _CRD_OPTIONS = {"columns": False, "deprecated": False, "selectable": False, "served": True}
@@ -144,8 +142,6 @@ def _compile_placeholder(
     group: str, plural: str, classes: Sequence[ClassDeclaration], problems: Problems
 ) -> dict[str, Any]:
     """Check the classes of a kind with `crd=False`, and return a permissive CRD with their names and versions."""
-    from opkit._crd import builder
-
     stored = next((declaration for declaration in classes if declaration.storage), classes[0])
     versions = {}
     for declaration in (stored, *classes):
@@ -166,8 +162,6 @@ def _compile_placeholder(
 
 
 def _names(group: str, plural: str, declaration: ClassDeclaration, problems: Problems) -> CrdNames:
-    from opkit._crd.builder import CrdNames
-
     return CrdNames(
         group=group,
         plural=plural,
@@ -228,9 +222,6 @@ def _compile_crd(
     has_value_checks: bool,
 ) -> _Draft:
     """Generate the CRD of one resource, with one version per class."""
-    # Imported lazily, because they import pydantic.
-    from opkit._crd import builder, health_schema
-
     _check_versions(plural, classes, problems)
     names = _names(group, plural, classes[0], problems)
     spellings = (plural, names.kind, names.singular, *names.short_names)
@@ -271,8 +262,6 @@ def _paths(version: Any) -> Iterator[str]:
 def _version(one: ClassDeclaration, make: Callable[..., Any], problems: Problems) -> Any:
     def flag(what: str) -> bool:
         return problems.attempt(one.place, options.flag, one.options[what], what) is not False
-
-    from opkit._crd.columns import Column, Scale
 
     if one.scale is not None and not isinstance(one.scale, Scale):
         problems.add(one.place, f"scale must be an opkit.scale(...), not {one.scale!r}")

@@ -1,7 +1,5 @@
 """Determine which status fields of a resource hold the IDs of external resources."""
 
-from __future__ import annotations
-
 from opkit._registry.declarations.external_calls import external_calls, shows_all_fields
 from opkit._registry.plan.parts import Handler, ResourcePlan
 

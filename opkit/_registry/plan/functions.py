@@ -1,7 +1,5 @@
 """Compile the user's functions into the handlers and filters of a plan."""
 
-from __future__ import annotations
-
 import functools
 import operator
 from collections.abc import Iterable, Iterator, Mapping
@@ -33,6 +31,7 @@ from opkit._registry.plan.problems import Problems
 from opkit._registry.plan.resource_names import object_parameter_name, parameter_names
 from opkit._registry.plan.typed_filters import typed_filter
 from opkit._registry.predicates.expressions import Filter, FilterKind, function_name
+lazy from opkit._crd import models
 
 # The decorator option for each kind of filter.
 _OPTIONS = {
@@ -107,7 +106,7 @@ def _own_resource(declaration: Declaration) -> ResourceSelector | None:
     named = _named_by(declaration)
     try:
         return resources.named(named) if named is not None else None
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return None  # the invalid resource is reported elsewhere
 
 
@@ -126,9 +125,6 @@ def _typed_problems(signature: Signature, declaration: Declaration) -> Iterator[
     if not has_models():
         yield f"{name}() is annotated with {_shown(signature.typed[0].type)}: {MODELS_MISSING}"
         return
-    # Imported lazily, because it imports pydantic.
-    from opkit._crd import models
-
     for one in signature.typed:
         if one.part:
             try:

@@ -1,7 +1,5 @@
 """Compile the declarations of one resource into a `ResourcePlan`."""
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 from collections.abc import Callable, Iterable

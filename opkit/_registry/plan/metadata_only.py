@@ -1,7 +1,5 @@
 """Find what can't work for a resource that a controller watches with `metadata_only=True`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from opkit._registry.declarations.arguments import NEED_CONTENT

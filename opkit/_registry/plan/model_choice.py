@@ -1,7 +1,5 @@
 """Choose, among the classes in a parameter's annotation, the one that describes a function's resource."""
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 import operator
@@ -47,7 +45,7 @@ class ModelChooser:
             return None
         try:
             resource = resources.named(resources.without_watch(self.named))
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             return None  # the invalid resource is reported elsewhere
         try:
             return _part_model(models, resource, self.cls, part) if part else self._object_model(models, resource)

@@ -1,7 +1,5 @@
 """Validate decorator options. Each function returns the checked value, or raises `TypeError` or `ValueError`."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """Define the immutable parts of an operator's compiled `Plan`: handlers, controllers, finalizers and resources."""
 
-from __future__ import annotations
-
 import dataclasses
 import inspect
 from collections.abc import Callable, Hashable, Iterator

@@ -1,7 +1,5 @@
 """Define `Plan`, the compiled controllers and handlers that the operator runs and `opkit check` prints."""
 
-from __future__ import annotations
-
 import dataclasses
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Let a controller's other decorators name their resource with the `opkit.watch(...)` of its reconcile handler."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Sequence
 
@@ -51,5 +49,5 @@ def _with_plain_name(
 def _has_resource_of(reconcile: ReconcileDeclaration, watch: Watch) -> bool:
     try:
         return named(without_watch(reconcile.resource)).may_equal(named(watch.resource))
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return False  # the invalid resource is reported elsewhere

@@ -5,8 +5,6 @@ Options that come from the settings are marked as such, because a startup handle
 iterate over the fields of `ControllerPlan`, so new options appear automatically.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import os
 from collections.abc import Iterator

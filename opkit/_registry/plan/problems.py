@@ -1,7 +1,5 @@
 """Collect compile problems, so that the user sees all of them at once."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import ParamSpec, TypeVar
 

@@ -1,7 +1,5 @@
 """Guess the singular, plural and short names of a resource without API discovery."""
 
-from __future__ import annotations
-
 import re
 
 from opkit._core.api.resource import ResourceSelector

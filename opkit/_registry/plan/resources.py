@@ -5,8 +5,6 @@ As in kubectl, a bare core name (`pods`) means the core resource. Any other bare
 specific selector of that name.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterable
 from typing import Any

@@ -1,7 +1,5 @@
 """Find the handlers that cannot work with a shared or custom queue."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 
 from opkit._core.config.settings import QueueStrategy, ReconcileStrategy, Role, Settings

@@ -1,7 +1,5 @@
 """Describe a plan's webhooks to the simulated API server, as JSON that needs no discovery."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from opkit._core.api import namespace_patterns

@@ -1,7 +1,5 @@
 """Wrap the functions that take bodies by position, such as filters, so that they get the models that they annotate."""
 
-from __future__ import annotations
-
 import functools
 import types
 from collections.abc import Callable

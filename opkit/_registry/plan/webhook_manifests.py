@@ -1,7 +1,5 @@
 """Build the webhook configurations and CRD conversion settings of a plan, for real and for simulated API servers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from opkit._core.api.body import Raw

@@ -1,7 +1,5 @@
 """Decide in which namespaces an admission webhook applies, and compare such selections."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from opkit._core.api.selector import LabelSelector, Requirement

@@ -1,7 +1,5 @@
 """Compile the functions decorated with `@opkit.validate` and `@opkit.mutate` into admission webhooks."""
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 import re

@@ -4,8 +4,6 @@ Decide which updates of a primary object trigger a reconcile, before the user's 
 The filters take the new body first, and tolerate absent and null fields.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 
 from opkit._core.api.body import Raw, metadata

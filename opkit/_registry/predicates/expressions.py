@@ -1,7 +1,5 @@
 """Define event filters that compose with `&`, `|` and `~`, and report which operand accepted or rejected an event."""
 
-from __future__ import annotations
-
 import abc
 import copy
 import dataclasses
@@ -300,7 +298,7 @@ def _positional_arguments(kind: FilterKind, function: Callable[..., Any]) -> int
         return 1
     try:
         parameters = inspect.signature(function).parameters.values()
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return 1  # a builtin without a signature gets only the body
     if any(parameter.kind is parameter.VAR_POSITIONAL for parameter in parameters):
         return 2

@@ -5,8 +5,6 @@ kopf records each change that it has handled. If that triggered a reconcile whos
 would never stop.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from typing import Any
 

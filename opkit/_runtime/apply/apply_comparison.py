@@ -7,8 +7,6 @@ would store. The manager's FieldsV1 tree guides the comparison. Every unclear ca
 The merge rules, defaults and normal forms of a kind come from `opkit._kubemodel`.
 """
 
-from __future__ import annotations
-
 import functools
 import hashlib
 from collections.abc import Callable, Hashable

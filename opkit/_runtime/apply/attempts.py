@@ -1,7 +1,5 @@
 """Send the requests of one apply, and try again for as long as opkit can remove the cause of a rejection."""
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 from collections.abc import Awaitable, Sequence

@@ -5,8 +5,6 @@ An apply only adds to what others have written: port 80 to an edited port 81 of 
 `value`. Only the server knows which combinations are valid, so `culprit_search.py` tries the suspects with dry runs.
 """
 
-from __future__ import annotations
-
 import functools
 import json
 from collections.abc import Collection

@@ -5,8 +5,6 @@ A create leaves an `Update` entry in `managedFields`. It shares the fields of la
 and the server removes no field that still has an owner.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from opkit._core.api.body import Raw, metadata

@@ -1,7 +1,5 @@
 """Decide how the search for colliding fields continues after each dry run (rule 7.33). No I/O."""
 
-from __future__ import annotations
-
 import dataclasses
 import enum
 

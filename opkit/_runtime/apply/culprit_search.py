@@ -1,7 +1,5 @@
 """Find with dry runs which stored fields must go for an apply to be valid, as `culprit_rules.py` decides."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Collection
 from typing import Any, NamedTuple
 

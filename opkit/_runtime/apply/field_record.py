@@ -5,8 +5,6 @@ The value is the base64 of one CRC-32 for each field's path. The items of a list
 as `name`; a list without one counts as one field. A field that the record lacks is never removed because of it.
 """
 
-from __future__ import annotations
-
 import base64
 import functools
 import itertools

@@ -5,8 +5,6 @@ These are the fields of a renamed controller, and of the client that created or 
 removes them and writes the manifest in one step, so the child is never invalid or incomplete (rules 7.16 and 7.32).
 """
 
-from __future__ import annotations
-
 import asyncio
 import collections
 from collections.abc import Iterable

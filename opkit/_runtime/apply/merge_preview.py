@@ -4,8 +4,6 @@ Imitate the merge of an apply closely enough for validation, and list what it ke
 The keys of lists come from `managedFields`, so no schema is needed. The result is only ever sent in a dry run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Any, NamedTuple
 

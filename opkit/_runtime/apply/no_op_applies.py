@@ -6,12 +6,10 @@ child must be in a working `owns=` watch and name that object as an owner. See r
 the specification.
 """
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 from collections.abc import Callable, Collection, Sequence
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from opkit._core.api.body import Raw, is_deleting, metadata
 from opkit._core.api.protocol import ClusterApi
@@ -23,9 +21,7 @@ from opkit._runtime.cache.applied_fields import PackedEntries, relevant_entries
 from opkit._runtime.cache.progress import WatchProgress, version_number
 from opkit._runtime.cache.store import Store
 from opkit.errors import ApiError
-
-if TYPE_CHECKING:
-    from opkit._runtime.apply.apply_comparison import KindModel
+lazy from opkit._runtime.apply.apply_comparison import KindModel
 
 logger = get_logger("opkit.objects")
 
@@ -160,7 +156,4 @@ def fields_of(entries: list[Raw], manager: str, resource: Resource) -> Fields | 
 
 def kind_model(resource: Resource, schema: Raw | None = None) -> KindModel:
     """Return the merge rules and defaults of a kind."""
-    # Imported lazily, so that loading `_kubemodel` does not delay startup.
-    from opkit._runtime.apply.apply_comparison import KindModel
-
     return KindModel(resource, schema)

@@ -5,8 +5,6 @@ Its unset fields are omitted. If the server rejects that, they are sent as nulls
 objects to. A child that was created with nulls may need them too: in an immutable selector, each is an empty label.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Any

@@ -1,17 +1,16 @@
 """Compare a manifest with an object, along the fields that its field manager owns there."""
 
-from __future__ import annotations
-
 import functools
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from opkit._core.api.body import Raw
 from opkit._core.api.patches import same
 from opkit._kubemodel import field_sets
 from opkit._kubemodel.field_sets import FIELD_PREFIX, ITSELF
+lazy from opkit._kubemodel.field_rules import MergeRules
 
-if TYPE_CHECKING:
-    from opkit._kubemodel.field_rules import MergeRules
+# A named tuple evaluates its annotations, so an alias keeps this import lazy.
+type _MergeRules = MergeRules
 
 MISSING: Any = object()
 
@@ -27,7 +26,7 @@ class Difference(NamedTuple):
     path: _Path
     sent: Any
     live: Any
-    rules: MergeRules
+    rules: _MergeRules
 
     @property
     def needs_context(self) -> bool:

@@ -1,7 +1,5 @@
 """Decide what follows a rejected apply (rules 7.15, 7.16 and 7.33). No I/O."""
 
-from __future__ import annotations
-
 import dataclasses
 import enum
 

@@ -1,7 +1,5 @@
 """Recognize the applies that no retry can help, and say what does. No I/O."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Take over the stored fields that collide with a manifest, so that the next apply removes them (rule 7.33)."""
 
-from __future__ import annotations
-
 import logging
 
 from opkit._client.transport.retries import is_transient

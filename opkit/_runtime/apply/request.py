@@ -1,7 +1,5 @@
 """Describe an apply, and the attempts to send it."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 from collections.abc import Callable, Sequence

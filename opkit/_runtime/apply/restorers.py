@@ -5,8 +5,6 @@ That client owns every field in `managedFields`: the operator's, other clients' 
 those of the other clients.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 
 from opkit._core.api.body import Raw

@@ -1,7 +1,5 @@
 """Choose the form of a manifest, and skip its apply or send it as one write of the writer."""
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """Keep results that can be computed again, up to a total size."""
 
-from __future__ import annotations
-
 import collections
 from typing import TypeVar
 

@@ -1,7 +1,5 @@
 """Hold what a process remembers about its applies. Losing any of it only costs requests."""
 
-from __future__ import annotations
-
 import asyncio
 import collections
 import dataclasses

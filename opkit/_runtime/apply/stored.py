@@ -1,7 +1,5 @@
 """Read and patch the stored object on behalf of an apply."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from opkit._core.api.body import Raw, metadata
@@ -51,6 +49,6 @@ async def patch_if_unchanged(
         await server.patch(
             request.resource, meta["name"], meta.get("namespace"), patch, type=type, manager=request.manager
         )
-    except (Conflict, NotFound):
+    except Conflict, NotFound:
         return False
     return True

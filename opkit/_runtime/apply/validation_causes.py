@@ -1,7 +1,5 @@
 """Read the causes of a validation error, and judge which stored fields may be removed because of them."""
 
-from __future__ import annotations
-
 import collections
 import re
 from collections.abc import Collection, Iterator

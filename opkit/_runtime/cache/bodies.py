@@ -5,8 +5,6 @@ A serialized body is about as large as its JSON and costs no garbage collection 
 larger. Never modify a cached body: the change would be lost or kept at random.
 """
 
-from __future__ import annotations
-
 import collections
 import marshal  # much faster than JSON, and safe because only this process reads the data
 import threading
@@ -44,7 +42,7 @@ def estimate_size(raw: Raw) -> int:
     """Return an upper estimate of a decoded body's bytes, which assumes that it shares no keys with other bodies."""
     try:
         text = _encode(raw)
-    except (TypeError, ValueError, RecursionError):
+    except TypeError, ValueError, RecursionError:
         return _UNKNOWN_BYTES  # not plain JSON, nested too deeply, or with a lone surrogate
     delimiters = text.translate(None, _ALL_BUT_DELIMITERS)  # one precedes each key and each value
     width = 1 if text.isascii() else 4  # one wide character widens its whole string

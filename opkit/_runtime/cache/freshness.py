@@ -1,7 +1,5 @@
 """Record which cached objects may be older than a state that this operator has acted on (rule 1.17)."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sized
 

@@ -1,7 +1,5 @@
 """Apply the events of one watch to its cache, and pass the resulting changes to the event handlers."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from typing import Protocol

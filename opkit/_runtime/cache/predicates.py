@@ -9,12 +9,9 @@ accepted body. An event filter that raises accepts the event, because an extra r
 not. See rules 2.1 and 2.13 in the specification.
 """
 
-from __future__ import annotations
-
 import collections
 import dataclasses
 from collections.abc import Callable, Collection
-from typing import TYPE_CHECKING
 
 from opkit._core.api.body import Body, Raw, finalizers, is_deleting, reference
 from opkit._core.api.watch import cached_metadata
@@ -25,9 +22,7 @@ from opkit._registry.plan.parts import Filters, Finalizer
 from opkit._registry.predicates.defaults import advances_deletion, default_filter
 from opkit._registry.predicates.expressions import Filter
 from opkit._runtime.cache.store import EVERYONE, Change, ChangeType
-
-if TYPE_CHECKING:
-    from opkit._registry.predicates.kopf_state import KopfState
+lazy from opkit._registry.predicates.kopf_state import KopfState
 
 logger = get_logger("opkit.filters")
 logger.addFilter(redact_record)

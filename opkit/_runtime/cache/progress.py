@@ -1,7 +1,5 @@
 """Track whether the watches of one resource have synced, and which resource version each has reached."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Protocol
 
@@ -18,7 +16,7 @@ def version_number(raw: Any) -> int | None:
     """
     try:
         return int(raw["metadata"]["resourceVersion"])
-    except (TypeError, KeyError, ValueError):
+    except TypeError, KeyError, ValueError:
         return None
 
 

@@ -10,8 +10,6 @@ The watch resumes from the last resource version if it can, and relists otherwis
                                -> listing, after several failures, or when the version is too old (410)
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

@@ -1,7 +1,5 @@
 """Decide which objects a replica caches, when the objects are sharded across replicas and each caches only its own."""
 
-from __future__ import annotations
-
 import functools
 import urllib.parse
 from collections.abc import Callable, Iterable
@@ -53,7 +51,7 @@ class ShardFilter:
                     return True
             owners = metadata(raw).get("ownerReferences") or () if self.has_owners else ()
             return any(self._shard_of_uid(str(owner["uid"])) in self.wanted for owner in owners if owner.get("uid"))
-        except (TypeError, KeyError, AttributeError):
+        except TypeError, KeyError, AttributeError:
             return True
 
     def _shard_of_primary(self, raw: Raw) -> int:

@@ -6,8 +6,6 @@ relist. The old connection is closed first, because two connections could delive
 order. Changes in between arrive with the list.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable, Sequence
 from typing import Any

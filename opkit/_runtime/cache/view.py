@@ -5,8 +5,6 @@ An object that starts to match counts as added, and one that stops matching as d
 the specification). The old and new bodies are compared, so this also works across a relist.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from opkit._core.api.body import Raw, is_deleting, metadata

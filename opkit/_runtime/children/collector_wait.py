@@ -5,8 +5,6 @@ The collector would delete the new object in a foreground deletion, and leave it
 has removed its own finalizer, a new dependent lasts exactly as long as its owner.
 """
 
-from __future__ import annotations
-
 import dataclasses
 
 from opkit._core.api.body import Raw, finalizers, identity, metadata

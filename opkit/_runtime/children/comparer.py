@@ -1,7 +1,5 @@
 """Decide from the cache whether an apply would change a child (rules 7.25 to 7.27)."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable, Mapping, Sequence
 

@@ -1,7 +1,5 @@
 """Remove the finalizers and owner references of a manifest that would block or cause its deletion (rule 7.38)."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable, Collection, Sequence
 

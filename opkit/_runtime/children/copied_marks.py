@@ -4,8 +4,6 @@ Remove the marks that a handler has copied from an owner, or from the handled ob
 Templates are left as they are: a change would roll Pods, and a selector may name the copied labels.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Sequence
 from typing import Any

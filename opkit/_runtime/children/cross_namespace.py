@@ -8,8 +8,6 @@ Once the garbage collector has processed an orphan deletion, the owner no longer
 ordinary child, the *anchor*: the loss of its owner reference is the lasting evidence.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

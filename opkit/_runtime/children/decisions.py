@@ -1,7 +1,5 @@
 """Decide how a listed child is written (rule 7.30), and what happens to an unlisted one (rule 13.15). No I/O."""
 
-from __future__ import annotations
-
 import dataclasses
 import enum
 from collections.abc import Collection

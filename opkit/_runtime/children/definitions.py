@@ -1,7 +1,5 @@
 """Let a handler write objects of a kind right after its CRD, which the API server serves only a moment later."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable

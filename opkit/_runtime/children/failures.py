@@ -1,7 +1,5 @@
 """Keep the errors of some children from blocking the children in other namespaces (rule 13.30)."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 
 from opkit._core.api.body import Raw, metadata, reference

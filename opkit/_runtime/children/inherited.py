@@ -1,7 +1,5 @@
 """Keep other tools from deleting a child because it has its owner's labels and annotations (rule 7.38). No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 
 from opkit._core.api.body import Raw, finalizers

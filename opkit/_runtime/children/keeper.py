@@ -1,7 +1,5 @@
 """Release and repair children as their watch shows them, whatever the state of their owners is (rule 7.39)."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable, Iterator
 
@@ -136,7 +134,7 @@ class Keeper:
             return await self.writer.cancellable(
                 lambda: self.server.get(self.owner_resource.current, meta["name"], meta["namespace"])
             )
-        except (NotFound, Forbidden, ValueError):  # the name comes from the child, and may be invalid
+        except NotFound, Forbidden, ValueError:  # the name comes from the child, and may be invalid
             return None
 
     async def _serve(self, request: Request) -> Request | None:

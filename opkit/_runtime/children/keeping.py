@@ -1,7 +1,5 @@
 """Decide what a stored child needs in order to survive, without its handler (rule 7.39). No I/O."""
 
-from __future__ import annotations
-
 from opkit._core.api.body import Raw, identity, is_deleting, metadata
 from opkit._core.api.marks import KEEP_ANNOTATION, OWNER_KIND_ANNOTATION, OWNER_LABEL, PROVENANCE_ANNOTATION
 from opkit._core.api.owner_references import qualified_kind, references_of

@@ -1,7 +1,5 @@
 """Hold what a process remembers about one object's cross-namespace children, in order to remove its finalizer."""
 
-from __future__ import annotations
-
 import dataclasses
 import math
 

@@ -1,7 +1,5 @@
 """Turn the argument of `cluster.sync` into a flat list of manifests, and its result back into that layout."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """Tell a changed manifest from a child that admission has changed (rule 13.34). No I/O."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Iterator

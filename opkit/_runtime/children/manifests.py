@@ -1,7 +1,5 @@
 """Check and complete the manifests that handlers send."""
 
-from __future__ import annotations
-
 import base64
 import re
 from collections.abc import Mapping

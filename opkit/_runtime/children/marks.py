@@ -5,8 +5,6 @@ Read the marks by which opkit recognizes a child (invariant 6).
 `opkit/origin` identifies a child by names, which a restore keeps. UIDs and `managedFields` only add to that.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import enum
 import re

@@ -1,7 +1,5 @@
 """Recognize an owner's finalizers on a child, where nothing would remove them. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 
 from opkit._core.api.body import Raw, finalizers, metadata

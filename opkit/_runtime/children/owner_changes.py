@@ -1,7 +1,5 @@
 """Detect that a handler has listed its children for an outdated owner, before a step that can lose a child."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from opkit._core.api.body import Raw, identity, metadata

@@ -1,7 +1,5 @@
 """Turn a decision about a child into the owner reference, labels and annotations that record it. No I/O."""
 
-from __future__ import annotations
-
 import dataclasses
 from typing import NamedTuple
 

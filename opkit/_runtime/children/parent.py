@@ -1,7 +1,5 @@
 """Describe the object whose children a handler syncs."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Awaitable, Callable, Collection, Sequence
 

@@ -5,8 +5,6 @@ All objects of a controller share one field manager, so the server would let an 
 Each apply with an owner therefore carries a precondition, and the child is read only if that fails (rule 7.15).
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 from collections.abc import Sequence

@@ -5,8 +5,6 @@ The cache only proposes children. A deletion can't be undone, so the child and t
 server first, and the request names the child's resource version.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import math
 from collections.abc import Callable, Collection
@@ -96,7 +94,7 @@ class Pruner:
             return  # a request for the children would fail too
         try:
             obsolete = await self.obsolete()
-        except (ApiError, NotSynced):
+        except ApiError, NotSynced:
             return
         names = [
             f"{resource.kind} {reference(raw)}"
@@ -162,7 +160,7 @@ class Pruner:
             except ObjectGone:
                 state.pop_relabeled(self.parent.raw, cached)
                 return
-            except (NotFound, Conflict):
+            except NotFound, Conflict:
                 if not tries_left:
                     raise
 

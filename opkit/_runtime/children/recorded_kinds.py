@@ -5,8 +5,6 @@ A kind is watched, then recorded, and only then written, so that its children ca
 only says where to look: each child's own marks decide what happens to it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Collection, Iterable
@@ -134,7 +132,7 @@ class KindRecord:
                 return False
             # No garbage collector would delete a child that is left in an unwatched namespace.
             return not (self._has_finalizer() and await self._outside.list_everywhere(reader.resource))
-        except (NotSynced, Forbidden):
+        except NotSynced, Forbidden:
             self._dynamic.waits.problem(identity(owner), Need(watch, None))  # to try again once it is listed
             return False
 

@@ -5,8 +5,6 @@ A deletion can't be undone. It needs a dry run of the creation, then reads of th
 the child's UID and resource version.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 from collections.abc import Callable
@@ -98,7 +96,7 @@ class Replacement:
             await self._check_owner(live)
             try:
                 await self._delete(live, propagation)
-            except (Conflict, NotFound):
+            except Conflict, NotFound:
                 if not tries_left:
                     raise
             if (live := await self.executor.get(self.resource, self.manifest)) is None:

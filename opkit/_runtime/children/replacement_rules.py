@@ -1,7 +1,5 @@
 """Decide whether a child that can't be updated may be deleted and created again (rule 13.34). No I/O."""
 
-from __future__ import annotations
-
 from opkit._core.api.body import Raw, finalizers, metadata
 from opkit._core.api.children import IN_USE_INFIX
 from opkit._core.api.protocol import Propagation

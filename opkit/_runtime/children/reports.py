@@ -1,7 +1,5 @@
 """Tell the user what opkit has decided about a child, and how to decide otherwise."""
 
-from __future__ import annotations
-
 import contextlib
 import shlex
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Detect a child that is meant to be kept, but would be deleted with its Namespace, its CRD or its owner."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from opkit._core.api.body import Raw

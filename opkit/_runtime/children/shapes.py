@@ -4,8 +4,6 @@ Describe what the children of a kind have in common, so that `Comparer` can cach
 Most have the same *shape*: the same `managedFields`, and marks that differ only in names and UIDs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from typing import NamedTuple
 

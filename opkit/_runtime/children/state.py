@@ -1,7 +1,5 @@
 """Hold what a process remembers about children. Losing any of it only costs requests, or keeps a child longer."""
 
-from __future__ import annotations
-
 import dataclasses
 import time
 from collections.abc import Callable, Collection

@@ -4,8 +4,6 @@ Implement `cluster.sync`: write the children of the handled object, and prune th
 See rules 13.13 to 13.19 in the specification.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses
@@ -191,7 +189,7 @@ class ChildSync:
                 return None
             if resource.namespaced:
                 self._executor.targets.place(resource, meta)
-        except (LookupError, TypeError, ValueError, ApiError):
+        except LookupError, TypeError, ValueError, ApiError:
             return None
         for part in PARTS:
             if meta.get(part) == {}:  # the marks would fill it
@@ -479,7 +477,7 @@ class ChildSync:
                 live = await self._executor.get(child.resource, child.manifest)
                 if live and (is_attached := self._is_attached(child, live)):
                     await self._mark(child, live)
-            except (TypeError, ValueError, NotFound):
+            except TypeError, ValueError, NotFound:
                 continue  # the manifest names no child
             except ApiError as error:
                 name = describe(listed.manifest)

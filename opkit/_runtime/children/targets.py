@@ -1,7 +1,5 @@
 """Find the resources, namespaces and objects that one handler call names, for `cluster` and its `sync` alike."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import functools

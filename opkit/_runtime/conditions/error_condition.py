@@ -5,8 +5,6 @@ opkit recognizes its errors by their reason, so any process can clear them. `err
 carries out the action.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import enum
 

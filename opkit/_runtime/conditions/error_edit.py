@@ -1,7 +1,5 @@
 """Collect the facts for `error_condition.py`, and carry out the action that it chooses for each error condition."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ Track which controller of a kind has reported which error condition, and which r
 If several controllers name the same condition, its message has one `controller: error` line for each that is failing.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import datetime
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Describe a finished reconcile, for the edits of its object's error and health conditions."""
 
-from __future__ import annotations
-
 import dataclasses
 
 from opkit._core.api.body import identity

@@ -5,8 +5,6 @@ Decide what `Ready`, `Reconciling` and `Stalled` say after a reconcile of a kind
 others is, because `kubectl wait` reads only `Ready`. `health_edit.py` collects the facts, and writes the result.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Mapping
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Collect the facts for `health_conditions.py`, and build the conditions that it chooses (rule 17.13)."""
 
-from __future__ import annotations
-
 import contextlib
 
 from opkit._core.api.body import Raw, metadata

@@ -1,7 +1,5 @@
 """Find the updates after which an object's health is wrong until a handler runs (rule 17.15)."""
 
-from __future__ import annotations
-
 import dataclasses
 
 from opkit._core.api.body import Raw, is_deleting, metadata

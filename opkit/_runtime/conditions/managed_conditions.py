@@ -1,7 +1,5 @@
 """Combine a handler's conditions with those that opkit maintains for `error_condition=` and `health=True`."""
 
-from __future__ import annotations
-
 from opkit._core.api.body import Raw, metadata
 from opkit._core.api.conditions import Conditions, is_changed, stored
 from opkit._core.api.health import HEALTH_CONDITIONS, READY

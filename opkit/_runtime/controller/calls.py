@@ -1,7 +1,5 @@
 """Call one controller's reconcile, finalizer and delete handlers, and describe each outcome in a report."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Iterator

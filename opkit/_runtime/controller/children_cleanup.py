@@ -1,7 +1,5 @@
 """Remove opkit's finalizer and the anchor from an object that has no cross-namespace child left (rule 13.27)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from opkit._core.api.body import Raw, finalizers, identity, is_deleting, reference

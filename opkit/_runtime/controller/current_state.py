@@ -4,8 +4,6 @@ Give each run a state of its object that is at least as new as any that this ope
 That is normally the cached body. See rules 1.17 and 7.28 in the specification.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 

@@ -1,7 +1,5 @@
 """Return a request to the queue while its object must wait, so that it holds no worker and absorbs further triggers."""
 
-from __future__ import annotations
-
 import dataclasses
 
 from opkit._runtime.cache.store import Store

@@ -6,8 +6,6 @@ rule 9.3 in the specification). If the object reappears first, the call is dropp
 undo the work of the next reconcile. An object that may still exist is never reported as deleted.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

@@ -1,7 +1,5 @@
 """Pass each change of a primary object through one controller's selector and filters, and on to its scheduler."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterable, Sequence
 

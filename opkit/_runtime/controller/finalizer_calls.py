@@ -5,8 +5,6 @@ A finalizer stays if its handler fails, requests a requeue or waits for the garb
 installation of the operator attached it. None is called while the object is in use.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from opkit._core.api.body import Raw, finalizers, is_deleting

@@ -1,7 +1,5 @@
 """Warn about a run that has lasted for minutes, and say where it waits (rule 6.11)."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from types import FrameType

@@ -1,7 +1,5 @@
 """Log, count and list the loops through children. A warning never has a value, because the child may be a Secret."""
 
-from __future__ import annotations
-
 import collections
 from collections.abc import Callable, Sequence
 

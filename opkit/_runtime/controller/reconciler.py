@@ -5,8 +5,6 @@ The reconciler gets the object's current state, attaches finalizers and calls th
 is being deleted, it runs the finalizers instead. It returns a report, and leaves retries to the caller.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 from opkit._core.api.body import Raw, is_deleting

@@ -1,7 +1,5 @@
 """Report one controller's events and runs to the metrics and the observers. Nothing here affects a reconcile."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from opkit import _tracing

@@ -2,8 +2,6 @@
 Process a finished reconcile: send the handler's patch (even after a failure), log the outcome, and plan any retry.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

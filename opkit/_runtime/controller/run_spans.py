@@ -1,7 +1,5 @@
 """Give each run of a queue its root span."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 from opkit import _tracing

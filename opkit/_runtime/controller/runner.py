@@ -1,7 +1,5 @@
 """Process one request from a controller's queue: reconcile the object, settle the result, and return what follows."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 

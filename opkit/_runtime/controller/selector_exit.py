@@ -6,8 +6,6 @@ called before the removal. A list at startup finds the objects that stopped matc
 rule 8.11 in the specification.
 """
 
-from __future__ import annotations
-
 import logging
 import random
 from collections.abc import Callable, Collection

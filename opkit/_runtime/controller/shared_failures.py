@@ -4,20 +4,15 @@ Record failed reconciles in a shared queue, and read them back in the processes 
 An object's next run may be in any worker, so only its queue entry can tell whether it is still failing.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import math
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING
 
 from opkit._runtime.controller.results import Results
 from opkit._runtime.resource.selection import ControllerSelector, Selection
 from opkit._workqueue.requests import RESYNC_ONLY, Request
-
-if TYPE_CHECKING:
-    from opkit._sharedqueue.backend import Entry
-    from opkit._sharedqueue.queue_client import QueueClient
+lazy from opkit._sharedqueue.backend import Entry
+lazy from opkit._sharedqueue.queue_client import QueueClient
 
 # The delay in seconds of a request that only carries a failure. No backend stores an infinite one.
 _NEVER = 1e9

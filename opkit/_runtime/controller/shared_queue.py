@@ -5,8 +5,6 @@ A process that also watches reads each object again before its run. A worker has
 it for the run, and then evicts it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

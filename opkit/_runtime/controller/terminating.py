@@ -4,8 +4,6 @@ Reconcile a terminating object for a controller with `terminating=True`.
 The handler goes first, because the object may be gone after the finalizers. Its outcome never holds them back.
 """
 
-from __future__ import annotations
-
 from opkit._core.api.body import Raw
 from opkit._core.api.resource import TrackedResource
 from opkit._core.reconcile.report import Outcome, Report, failed_request, skipped

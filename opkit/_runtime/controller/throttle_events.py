@@ -1,7 +1,5 @@
 """Post Warning Events for objects that an external service's rate limit delays for long."""
 
-from __future__ import annotations
-
 import collections
 from collections.abc import Callable
 

@@ -5,8 +5,6 @@ So a standby, another shard or a restarted process watches the same kinds withou
 kind in advance, or keep it from expiring.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping

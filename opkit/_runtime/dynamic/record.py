@@ -1,7 +1,5 @@
 """Read and change the annotation in which an owner records the kinds of its children (rule 13.36). No I/O."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Collection
 

@@ -1,7 +1,5 @@
 """Let the objects that need a dynamic kind wait for its list, or fail, without affecting the others (rule 13.39)."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Describe the state of the watches of dynamic kinds. Each belongs to one controller."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 from collections.abc import Callable

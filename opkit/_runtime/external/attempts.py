@@ -1,7 +1,5 @@
 """Remember what this process knows about its attempts to create external resources, beyond what objects record."""
 
-from __future__ import annotations
-
 import dataclasses
 from typing import Any
 

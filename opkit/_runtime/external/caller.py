@@ -1,7 +1,5 @@
 """Describe the handler call that uses `external`."""
 
-from __future__ import annotations
-
 import dataclasses
 import datetime
 from collections.abc import Callable, Collection

@@ -1,7 +1,5 @@
 """Decide whether to create, adopt or delete an external resource, without I/O (rules 24.4 to 24.14)."""
 
-from __future__ import annotations
-
 import dataclasses
 import enum
 from collections.abc import Collection, Sequence

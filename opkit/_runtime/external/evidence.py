@@ -1,7 +1,5 @@
 """Read what `decisions.py` and `phases.py` need to know about one status field. Nothing here writes."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 from typing import Any

@@ -1,7 +1,5 @@
 """Write the state of one external resource: its status field, and its record."""
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 import math

@@ -1,7 +1,5 @@
 """Index the objects of one namespace, or of the whole cluster, by the ID in one status field. No I/O."""
 
-from __future__ import annotations
-
 import math
 from typing import NamedTuple
 

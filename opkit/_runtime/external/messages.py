@@ -1,7 +1,5 @@
 """Describe the problems of an external resource, with the kubectl commands that resolve them."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Sequence
 from typing import Any

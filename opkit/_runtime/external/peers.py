@@ -6,8 +6,6 @@ quadratic, so a short watch brings the last list up to date instead. Only the ob
 caught up, so several namespaces share one cluster-wide list if RBAC allows it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import datetime
@@ -249,7 +247,7 @@ def _has_just_changed(raw: Raw, now: datetime.datetime) -> bool:
     meta = metadata(raw)
     try:
         age = now - datetime.datetime.fromisoformat(meta.get("deletionTimestamp") or meta["creationTimestamp"])
-    except (KeyError, TypeError, ValueError):
+    except KeyError, TypeError, ValueError:
         return False
     grace: int = meta.get("deletionGracePeriodSeconds") or 0
     return abs(age.total_seconds() + grace) < _MAX_AGE / 2  # the other half allows for clock skew

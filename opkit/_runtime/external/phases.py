@@ -5,8 +5,6 @@ Only the status gives an object an ID. The record can make the object wait, or k
 docs/reference/external-services.md shows the phases and their transitions.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import datetime
 import enum

@@ -1,7 +1,5 @@
 """Log what happens to an external resource, and post it as Events."""
 
-from __future__ import annotations
-
 import logging
 from typing import Any
 

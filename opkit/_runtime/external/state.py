@@ -1,7 +1,5 @@
 """Group what all `external` calls of an operator share."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import random

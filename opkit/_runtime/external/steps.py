@@ -5,8 +5,6 @@ The steps are written once, as coroutines. For a synchronous handler, each block
 that the user's functions run in that thread and the API requests in the event loop.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, NoReturn, Protocol, TypeVar
 
@@ -157,7 +155,7 @@ class Steps:
         await self._step(self._executor.begin(grace, absence))
         try:
             created = await self._call(create, self._executor.token)
-        except (NotCreated, Throttled):  # not in a group, where another task may have created something
+        except NotCreated, Throttled:  # not in a group, where another task may have created something
             await self._step(self._executor.cancel())
             raise
         return await self._step(self._executor.store(created))

@@ -1,7 +1,5 @@
 """Time the retries of a call that must wait, and build the errors that request them. No I/O."""
 
-from __future__ import annotations
-
 from opkit.errors import OutcomeUnknown
 
 # The most seconds between two calls of `find`, and between two checks for a user's repair.

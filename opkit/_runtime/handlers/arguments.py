@@ -4,8 +4,6 @@ Normalize and check the arguments of `cluster`, so that the HTTP client and the 
 Whether a well-formed value is acceptable is left to the API server.
 """
 
-from __future__ import annotations
-
 import contextlib
 import enum
 from collections.abc import Callable, Collection, Hashable, Mapping
@@ -91,7 +89,7 @@ def owner_body(owner: Any) -> Raw:
     body = body_of(owner)
     try:
         return dict(body)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         raise TypeError(
             f"the owner must be an object, not a {type(owner).__name__}; pass the handler's body, or a result of "
             "`cluster`"

@@ -1,7 +1,5 @@
 """Implement the `cluster` argument of synchronous handlers."""
 
-from __future__ import annotations
-
 import asyncio
 import builtins
 import datetime

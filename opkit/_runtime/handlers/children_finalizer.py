@@ -1,7 +1,5 @@
 """Define the finalizer that `cross_namespace=True` adds to a namespaced resource."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from opkit._registry.plan.parts import Finalizer, Handler

@@ -1,7 +1,5 @@
 """Let a handler copy a value that holds one of its tools, such as `cluster` or `logger`."""
 
-from __future__ import annotations
-
 from typing import TypeVar
 
 T = TypeVar("T")

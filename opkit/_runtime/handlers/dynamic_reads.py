@@ -1,7 +1,5 @@
 """Decide whether a handler's reads, and then its reconcile, fail because of a dynamic kind (rule 13.39)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from opkit._core.api.body import Raw, identity

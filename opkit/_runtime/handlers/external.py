@@ -1,7 +1,5 @@
 """Define the `external` argument of handlers (rules 24.1 to 24.15)."""
 
-from __future__ import annotations
-
 import asyncio
 import datetime
 import inspect

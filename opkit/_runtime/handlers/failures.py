@@ -1,7 +1,5 @@
 """Describe a handler's exception on one line, without losing the cause of an API error that it holds or quotes."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import re

@@ -8,8 +8,6 @@ the loop like any async handler.
 A child process that a function forks exits when that function ends. Otherwise it would continue as a second operator.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import inspect

@@ -1,10 +1,10 @@
 """Define `opkit.Patch`, which collects a handler's changes to its object from dicts and models."""
 
-from __future__ import annotations
-
 import types
 from collections.abc import Collection, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, ClassVar, Protocol, Self, TypeVar, cast
+from typing import Any, ClassVar, Protocol, Self, TypeVar, cast
+
+lazy import pydantic
 
 from opkit._core.api.body import Raw, clone, map_at
 from opkit._core.api.external_records import is_set, stored_id
@@ -19,9 +19,10 @@ from opkit._crd.write_back.payloads import restored_patch, unedited_in_part
 from opkit._crd.write_back.readings import ObjectReadings
 from opkit._crd.write_back.snapshots import take_snapshot
 from opkit._runtime.writer.own_writes import OwnWrite, as_known
-
-if TYPE_CHECKING:
-    from opkit._crd.status_edit import StatusEdit
+lazy from opkit._crd.assignments import changes_after_writes
+lazy from opkit._crd.changes import changes, filled_defaults
+lazy from opkit._crd.models import given
+lazy from opkit._crd.status_edit import StatusEdit
 
 Status = TypeVar("Status")
 
@@ -191,8 +192,6 @@ class Patch(DumpableDict):
             )
         self._check_stored("status")
         if self._edit is None:
-            from opkit._crd.status_edit import StatusEdit  # loads pydantic
-
             known = as_known(dict(self._stored), self._own_writes)
             if self.get("status"):
                 known = merged(known, {"status": self._restored_part("status")})
@@ -246,8 +245,6 @@ class Patch(DumpableDict):
             if is_unedited:
                 defaults["status", *path] = value_at(self._restored["status"], path)
         if "status" in self._models and not self._lacks_edits:
-            from opkit._crd.changes import filled_defaults  # loads pydantic
-
             defaults.update(
                 fields_of(filled_defaults(self._stored.get("status"), self._models["status"][0]), ("status",))
             )
@@ -312,10 +309,6 @@ class Patch(DumpableDict):
             self[part] = branch
 
     def _changes(self, part: str, model: Any) -> dict[str, Any]:
-        # Imported late, because they load pydantic.
-        from opkit._crd.assignments import changes_after_writes
-        from opkit._crd.changes import changes
-
         readings = self._readings.of_part(part)
         is_foreign = self._readings.is_foreign
         if part != "status":
@@ -343,10 +336,6 @@ class Patch(DumpableDict):
         """Return whether a model may change a status field. A default must not replace an external resource's ID."""
         if not (self._is_external(field) or self._may_erase_unknown_id(field, value)):
             return True
-        import pydantic
-
-        from opkit._crd.models import given
-
         if not isinstance(model, pydantic.BaseModel):  # other models don't record which fields were set
             return bool(value)
         return field in given(type(model), model) and self._is_meant(field, value)

@@ -6,8 +6,6 @@ Each argument is built on first use and only once, because copying the object do
 method, which would otherwise silently do nothing.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import datetime
@@ -37,6 +35,7 @@ from opkit._runtime.handlers.patch import Patch
 from opkit._runtime.handlers.values import Event, Memo, Requeue, Secondary, Stopping
 from opkit._runtime.writer.own_writes import OwnWrite
 from opkit.errors import ForgottenAwait, InvalidObject
+lazy from opkit._crd.models import adapter
 
 T = TypeVar("T")
 
@@ -238,11 +237,9 @@ def _raise_combined(errors: list[InvalidObject]) -> NoReturn:
 
 def status_snapshot(status: Any) -> bytes:
     """Return a typed status as JSON, to detect later edits. It is empty if the status can't be serialized."""
-    from opkit._crd.models import adapter  # loads pydantic
-
     try:
         return adapter(type(status)).dump_json(status, by_alias=True, round_trip=True, warnings=False)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return b""
 
 

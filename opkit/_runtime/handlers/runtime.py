@@ -1,14 +1,12 @@
 """Group the components that all resources share: clock, random generator, settings, API access and threads."""
 
-from __future__ import annotations
-
 import asyncio
 import collections
 import contextlib
 import dataclasses
 import random
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, TypeVar
 
 from opkit._core.api.body import Raw, identity
 from opkit._core.api.protocol import ClusterApi
@@ -21,7 +19,7 @@ from opkit._leaderelection.leader_state import LeaderState
 from opkit._logging import get_logger
 from opkit._registry.plan.parts import Handler
 from opkit._runtime.cache.bodies import Budget
-from opkit._runtime.cache.store import new_budget
+from opkit._runtime.cache.store import WrittenBy, new_budget
 from opkit._runtime.children.state import ChildrenState
 from opkit._runtime.dynamic.watch import DynamicWatches
 from opkit._runtime.external.state import ExternalState
@@ -31,13 +29,15 @@ from opkit._runtime.handlers.values import Memo
 from opkit._runtime.observers.observer import Observer, Write
 from opkit._runtime.recorder.recorder import EventRecorder
 from opkit._runtime.writer.writer import Writer
+lazy from opkit._client.injected.writes import ClientWrite
+lazy from opkit._registry.predicates.kopf_state import KopfState
+lazy from opkit._runtime.kopf.host import KopfHost
+lazy from opkit._sharedqueue.queue_client import QueueClient
 
-if TYPE_CHECKING:
-    from opkit._client.injected.writes import ClientWrite
-    from opkit._registry.predicates.kopf_state import KopfState
-    from opkit._runtime.cache.store import WrittenBy
-    from opkit._runtime.kopf.host import KopfHost
-    from opkit._sharedqueue.queue_client import QueueClient
+# A dataclass evaluates its annotations, so aliases keep these imports lazy.
+type _ClientWrite = ClientWrite
+type _KopfHost = KopfHost
+type _QueueClient = QueueClient
 
 logger = get_logger("opkit.objects")
 
@@ -65,15 +65,15 @@ class Runtime:
     children: ChildrenState
     run_numbers: Iterator[int]
     """The counter that gives each handler call a number, which identifies it in logs and in `opkit explain`."""
-    queue_client: QueueClient | None = None
+    queue_client: _QueueClient | None = None
     """The client of the shared queue, if one is configured."""
-    kopf: KopfHost | None = None
+    kopf: _KopfHost | None = None
     """The host of the operator's kopf handlers, if it has any."""
     cache_budget: Budget = dataclasses.field(default_factory=new_budget)
     switches: Switches = dataclasses.field(default_factory=Switches)
     dynamic_watches: DynamicWatches = dataclasses.field(default_factory=DynamicWatches)
     external: ExternalState = dataclasses.field(init=False)
-    _client_writes: collections.deque[tuple[ClientWrite, WrittenBy | None]] = dataclasses.field(
+    _client_writes: collections.deque[tuple[_ClientWrite, WrittenBy | None]] = dataclasses.field(
         default_factory=collections.deque
     )
 
@@ -123,8 +123,6 @@ class Runtime:
         """Return where kopf stores its state in objects, or `None` if no kopf handler is hosted."""
         if self.kopf is None:
             return None
-        from opkit._registry.predicates.kopf_state import KopfState
-
         return KopfState(self.settings.kopf.persistence)
 
     def call_relation(self, handler: Handler, resource: TrackedResource, raw: Raw) -> Any:

@@ -5,8 +5,6 @@ It raises `NotSynced` instead of returning an incomplete list. The exception is 
 has no known secondary object: a reconcile goes on without it, but can't delete anything (rule 13.6).
 """
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Collection, Iterable, Sequence
 from typing import Any, NamedTuple, cast

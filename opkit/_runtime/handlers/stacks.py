@@ -1,7 +1,5 @@
 """Find the handler call and the user's code in a stack, whose frames are ordered from the innermost one."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import inspect

@@ -1,7 +1,5 @@
 """Find the model classes that a handler may dump into `patch.status`."""
 
-from __future__ import annotations
-
 import contextlib
 import inspect
 import typing

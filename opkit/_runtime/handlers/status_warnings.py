@@ -1,7 +1,5 @@
 """Warn about a handler that loses status data: by assigning a partial model, or by editing its own copy."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from typing import Any
@@ -16,6 +14,7 @@ from opkit._registry.plan.parts import Handler
 from opkit._runtime.handlers.run import Run, status_snapshot
 from opkit._runtime.handlers.status_classes import status_classes
 from opkit._runtime.writer.own_writes import as_known
+lazy from opkit._crd.erased_fields import erased_by_defaults, model_of_dump
 
 logger = get_logger("opkit.objects")
 
@@ -55,8 +54,6 @@ class StatusWarnings:
             logger.debug("Can't check for lost status edits: %s", type(error).__name__, extra=run.log_fields())
 
     def _check_defaults(self, run: Run, model: Any) -> None:
-        from opkit._crd.erased_fields import erased_by_defaults  # loads pydantic
-
         for path in erased_by_defaults(run.raw.get("status"), _bulk_fields(run), model):
             self._warn(run, _ERASED, path, path, type(model).__name__)
 
@@ -66,8 +63,6 @@ class StatusWarnings:
         stored = run.raw.get("status")
         if not (self._classes[run.handler] and stored and would_change(stored, dump)):
             return
-        from opkit._crd.erased_fields import erased_by_defaults, model_of_dump  # loads pydantic
-
         # In the dump of a status that was read, only the handler's edits replace stored values.
         edited = {path[0] for before, after, _ in _edited_copies(run, None) for path in _differences(before, after)}
         patch = {key: value for key, value in _bulk_fields(run).items() if key in dump and key not in edited}

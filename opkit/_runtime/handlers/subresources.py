@@ -1,7 +1,5 @@
 """Check and complete the requests that handlers send to subresources."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable

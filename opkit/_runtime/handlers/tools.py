@@ -1,7 +1,5 @@
 """Build the handler arguments that depend on the controller, such as `cluster`, `requeue`, `event` and `memo`."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import datetime

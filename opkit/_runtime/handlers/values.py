@@ -1,7 +1,5 @@
 """Define the public types of handler arguments, such as `opkit.Memo` and `opkit.Stopping`."""
 
-from __future__ import annotations
-
 import dataclasses
 import threading
 from collections.abc import Callable, Mapping

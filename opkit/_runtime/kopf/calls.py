@@ -1,7 +1,5 @@
 """Wrap hosted kopf handlers, so that each call is checked for leadership, tracked and reported to observers."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 from collections.abc import Awaitable, Callable, Collection

@@ -1,7 +1,5 @@
 """Reject the settings with which hosted kopf handlers would run in several processes at once."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Any
 

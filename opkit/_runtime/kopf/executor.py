@@ -1,7 +1,5 @@
 """Keep the synchronous kopf handlers that wait for a thread from starting after a stop, which kopf would do."""
 
-from __future__ import annotations
-
 import concurrent.futures
 import contextvars
 import weakref

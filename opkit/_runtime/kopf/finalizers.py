@@ -9,8 +9,6 @@ change. So a premature removal is rejected in the same way. An extra kopf handle
 record objects as handled before their create handlers match.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterator, Mapping
 from typing import Any, Protocol

@@ -1,7 +1,5 @@
 """Keep kopf running while the watch of one namespace is forbidden. kopf itself would stop all of its watches."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncGenerator

@@ -5,8 +5,6 @@ Startup, cleanup, login and probe handlers belong to the process, and run on eve
 `Reactor`, which exists only while this replica is the leader. See section 22 of the specification.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

@@ -4,8 +4,6 @@ Find the objects that have disappeared without a watch event, for which kopf wou
 That happens if an object is deleted by force while its watch is down, or after kopf has dropped its CRD or namespace.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import AsyncGenerator
 from typing import Any

@@ -1,7 +1,5 @@
 """Record the last attempt of each kopf handler for each object, for the status API and the metrics."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import datetime

@@ -6,8 +6,6 @@ task of the loop. Here, no new event is processed after a stop, waiting workers 
 finish and store their progress, so that they are not called again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

@@ -1,7 +1,5 @@
 """Record which asyncio tasks kopf and its handlers create, so that they can be cancelled without touching opkit's."""
 
-from __future__ import annotations
-
 import asyncio
 import collections
 import contextlib

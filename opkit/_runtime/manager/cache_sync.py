@@ -5,8 +5,6 @@ A failed or slow list delays a namespace only for a limited time, and never dela
 have started, a namespace is delayed again only for the list of its primary objects that follows a takeover.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Iterable, Mapping
 

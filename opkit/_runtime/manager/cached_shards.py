@@ -5,8 +5,6 @@ When the assignment changes, objects of lost shards are evicted without events, 
 start in a shard only after its primary and secondary objects are listed.
 """
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable, Iterable
 from typing import Any

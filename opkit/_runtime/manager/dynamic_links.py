@@ -1,7 +1,5 @@
 """Link each dynamic kind to its controller while objects need it, and unlink it afterwards (rule 13.39)."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable, Iterable
 

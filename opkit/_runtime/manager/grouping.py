@@ -5,8 +5,6 @@ Handlers that name a resource the same way, without a version or with the same o
 `ServedResource`).
 """
 
-from __future__ import annotations
-
 from opkit._core.api.resource import Resource, ResourceSelector
 
 ResourceKey = tuple[str, str, str | None]

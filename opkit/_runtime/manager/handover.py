@@ -5,8 +5,6 @@ The replica releases lost shards and takes over new ones. It reports the lost sh
 because their new owner must wait for those reconciles.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 from collections.abc import Callable, Collection, Iterable, Iterator

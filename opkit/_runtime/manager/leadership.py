@@ -5,14 +5,11 @@ These changes come from leader election, or from the application that embeds the
 running throughout.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging
 import re
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING
 
 from opkit._core.api.body import Raw, reference
 from opkit._core.config.settings import LeaderElectionMode, OnStuck
@@ -25,11 +22,9 @@ from opkit._runtime.manager import takeover
 from opkit._runtime.manager.served_resource import ServedResource
 from opkit._runtime.manager.watches import Watches
 from opkit.errors import LeadershipLost
-
-if TYPE_CHECKING:
-    from opkit._core.sharding import ShardMember
-    from opkit._leaderelection.elector import ElectionStatus
-    from opkit._runtime.manager.handover import ShardHandover
+lazy from opkit._core.sharding import ShardMember
+lazy from opkit._leaderelection.elector import ElectionStatus
+lazy from opkit._runtime.manager.handover import ShardHandover
 
 logger = get_logger("opkit.lease")
 
@@ -179,8 +174,6 @@ class LeadershipManager:
         if status is None:
             return None
         if self.shard_handover is None:
-            from opkit._core.sharding import ShardMember  # lazy: most operators have no election
-
             return ShardMember(status.holder) if status.holder else None
         if status.shard_map is None:
             return None

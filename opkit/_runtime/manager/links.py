@@ -1,7 +1,5 @@
 """Link controllers to their secondary resources: by owner reference, by a mapper, or by a references function."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import functools

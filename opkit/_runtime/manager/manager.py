@@ -10,8 +10,6 @@ leader can't overlap with this one. The connection is closed last. All user code
 including a startup or login handler, shares one grace period (see rule 10.6 in the specification).
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import copy
@@ -19,7 +17,7 @@ import functools
 import itertools
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Coroutine, Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, TypeVar
 
 from opkit._client.transport.kopf_settings import ignored_settings
 from opkit._core.api.children import group_label_value
@@ -51,12 +49,15 @@ from opkit._runtime.recorder.recorder import EventRecorder
 from opkit._runtime.threads import Pool, intercept_executor_calls
 from opkit._runtime.writer.writer import Writer
 from opkit.errors import RegistrationError, StartupError, describe, errors_in, is_temporary
-
-if TYPE_CHECKING:
-    from opkit._leaderelection.election import Election
-    from opkit._runtime.kopf.host import KopfHost
-    from opkit._runtime.webhooks.host import WebhookHost
-    from opkit._sharedqueue.queue_client import QueueClient
+lazy from opkit._leaderelection.election import Election
+lazy from opkit._leaderelection.pod_identity import PodIdentity
+lazy from opkit._leaderelection.shard_ownership import ScopeOwnership, ShardMapOwnership, Shards
+lazy from opkit._runtime.kopf.calls import Calls
+lazy from opkit._runtime.kopf.host import KopfHost, registering, shared_memo
+lazy from opkit._runtime.manager.cached_shards import CachedShards
+lazy from opkit._runtime.manager.handover import ShardHandover
+lazy from opkit._runtime.webhooks.host import Components, WebhookHost
+lazy from opkit._sharedqueue.queue_client import QueueClient
 
 _activity_logger = get_logger("opkit.activities")
 
@@ -319,8 +320,6 @@ class Manager:
         self._counters = counters
         self._memo = Memo()
         if plan.kopf_handlers:
-            from opkit._runtime.kopf.host import shared_memo
-
             self._memo = shared_memo(Memo)
         self._arguments = {"settings": settings, "memo": self._memo, "logger": get_logger("opkit.activities")}
         self._stop = ShutdownSignal(clock, lambda: settings.shutdown.grace)
@@ -399,9 +398,6 @@ class Manager:
 
     async def _start_up_with_kopf(self) -> None:
         """Call opkit's startup handlers, then create the host of the kopf handlers and call theirs."""
-        from opkit._runtime.kopf.calls import Calls
-        from opkit._runtime.kopf.host import KopfHost, registering
-
         with registering() as added:
             await self._start_up()
         if self._stop.is_requested:
@@ -428,10 +424,6 @@ class Manager:
 
     def _set_up_sharding(self) -> None:
         """Set up sharding, so that this replica handles only its part of the objects."""
-        from opkit._leaderelection.shard_ownership import ScopeOwnership, ShardMapOwnership, Shards
-        from opkit._runtime.manager.cached_shards import CachedShards
-        from opkit._runtime.manager.handover import ShardHandover
-
         settings = self.settings.leader_election
         scope = settings.sharding or Shards()
         self._leader_state.shares = shares = (
@@ -539,7 +531,6 @@ class Manager:
 
     async def _start_webhooks(self, host: WebhookHost, cluster: ClusterApi) -> bool:
         """Make the webhooks available before the first list needs them. Return `False` if shutdown came first."""
-        from opkit._runtime.webhooks.host import Components
 
         async def prepare() -> None:
             for step in host.before_watching:
@@ -627,9 +618,6 @@ class Manager:
 
     def _make_queue_client(self) -> QueueClient:
         """Create the client of the shared queue."""
-        from opkit._leaderelection.pod_identity import PodIdentity
-        from opkit._sharedqueue.queue_client import QueueClient
-
         settings, rng = self.settings, self._random
         backend: Any = settings.queue.strategy
         return QueueClient(

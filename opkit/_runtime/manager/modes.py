@@ -1,10 +1,7 @@
 """Choose once whether handlers get their objects from the cache or from the API server."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from opkit._core.config.settings import QueueStrategy, Role, Settings
 from opkit._core.timing.clock import Clock
@@ -14,9 +11,8 @@ from opkit._runtime.scheduling.scheduler import Scheduler, SharedScheduler
 from opkit._runtime.sources.live_reader import LiveReader, WatchingLiveReader
 from opkit._runtime.sources.reader import SecondaryReader
 from opkit._workqueue.queue import InMemoryQueue, Queue
-
-if TYPE_CHECKING:
-    from opkit._sharedqueue.queue_client import QueueClient
+lazy from opkit._sharedqueue.queue_client import QueueClient
+lazy from opkit._sharedqueue.shared_queue import SharedQueue
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -39,7 +35,6 @@ def choose_mode(settings: Settings, client: QueueClient | None, clock: Clock) ->
     if client is None:
         # The methods of a custom queue were validated when the plan was compiled.
         return Mode(lambda *_: InMemoryQueue(keeps_bodies=False) if isinstance(strategy, QueueStrategy) else strategy)
-    from opkit._sharedqueue.shared_queue import SharedQueue
 
     def make_queue(kind: str, controller: str) -> Queue:
         return SharedQueue(client, clock, kind, controller, takes=role is not Role.WATCH)

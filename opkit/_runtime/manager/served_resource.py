@@ -4,8 +4,6 @@ List the components of one watched resource and of its controllers, for the mana
 `wiring.py` creates them. No step of a reconcile refers to these records.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any

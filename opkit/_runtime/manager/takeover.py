@@ -1,7 +1,5 @@
 """Start and stop the work on a resource's objects when this replica gains or loses leadership, or some shards."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 
 from opkit._core.api.body import Raw, identity, reference

@@ -1,7 +1,5 @@
 """Track the few distinct states of many watches, so that a change of one does not need a visit to all."""
 
-from __future__ import annotations
-
 import collections
 from collections.abc import Hashable
 from typing import Generic, TypeVar

@@ -5,14 +5,11 @@ When a resource or namespace disappears, its watches stop and its objects count 
 version or CRD changes, its cached objects are kept. See rules 1.15 and 14.1 in the specification.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses
 import functools
 from collections.abc import Callable, Collection, Iterable, Iterator
-from typing import TYPE_CHECKING
 
 from opkit._core.api.protocol import Topology, WatchScope
 from opkit._core.api.resource import Resource, ResourceSelector
@@ -35,9 +32,7 @@ from opkit._runtime.manager.wiring import Wiring
 from opkit._runtime.resource.caches import CacheLookup
 from opkit._runtime.sources.polling import Poller
 from opkit.errors import ApiError
-
-if TYPE_CHECKING:
-    from opkit._runtime.manager.cached_shards import CachedShards
+lazy from opkit._runtime.manager.cached_shards import CachedShards
 
 logger = get_logger("opkit.watches")
 _operator_logger = get_logger("opkit.operator")  # for messages about the whole operator

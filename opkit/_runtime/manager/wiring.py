@@ -6,8 +6,6 @@ Create the components of a watched resource and of its controllers, and connect 
 Only this module knows all of them, and it has no part in a reconcile.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 from collections.abc import Sequence

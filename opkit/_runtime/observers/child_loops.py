@@ -5,8 +5,6 @@ Nothing is recorded for an owner until one of its runs, other than the first, ha
 written a Secret.
 """
 
-from __future__ import annotations
-
 import collections
 import dataclasses
 import enum

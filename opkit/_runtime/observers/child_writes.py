@@ -1,7 +1,5 @@
 """Describe a write of a child for the loop detector, and find out which fields it has changed, and whose they were."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any

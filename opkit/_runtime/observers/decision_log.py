@@ -5,8 +5,6 @@ Each entry, called a decision, is stored as a tuple, which is cheap enough for e
 demand. Object bodies are never kept.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple, TypeVar

@@ -5,8 +5,6 @@ The detector only warns, at most once per object and minute, and names the field
 `child_loops.py` follows the loops that pass through a child.
 """
 
-from __future__ import annotations
-
 import collections
 import dataclasses
 from collections.abc import Callable

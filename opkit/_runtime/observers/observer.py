@@ -4,8 +4,6 @@ Define `Observer`, the callback interface for an operator's watch events, reconc
 `opkit explain`, the test tools and `--until-idle` are built on it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import functools

@@ -1,7 +1,5 @@
 """Build the conditions to store, which must not announce success if the patch has failed (rules 7.35 and 17.8)."""
 
-from __future__ import annotations
-
 from typing import NamedTuple, Protocol
 
 from opkit._core.api.body import Raw, reference

@@ -18,8 +18,6 @@ After a failure, whatever would announce success is left out. opkit's own condit
 report it: with the handler's conditions if possible, or else alone.
 """
 
-from __future__ import annotations
-
 import contextlib
 import enum
 from collections.abc import Callable

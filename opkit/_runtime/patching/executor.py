@@ -1,7 +1,5 @@
 """Send the requests that `decisions.py` asks for, to the object that a handler was called for."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 from collections.abc import Awaitable, Callable, Sequence

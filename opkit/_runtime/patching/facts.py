@@ -5,8 +5,6 @@ A merge patch replaces a list as a whole, and a model brings fields that the han
 another client's change of those fields.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any, NamedTuple

@@ -5,8 +5,6 @@ The stored list must be one that the two edits could have produced, one after th
 identifies an item, so a changed one looks like a removal and an insertion. Every doubt counts as a conflict.
 """
 
-from __future__ import annotations
-
 import collections
 import dataclasses
 import functools

@@ -4,8 +4,6 @@ Find the valid fields of a status patch that was rejected as a whole (rule 7.3).
 One of them may be the only record of something that the handler has done, such as the ID of a snapshot.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from opkit._client.transport.retries import is_denied_by_admission, is_transient
@@ -52,7 +50,7 @@ def next_attempts(patch: Raw, error: ApiError) -> list[Raw]:
 def _is_json(value: Any) -> bool:
     try:
         serialize(value)
-    except (TypeError, ValueError, Invalid):
+    except TypeError, ValueError, Invalid:
         return False
     return True
 

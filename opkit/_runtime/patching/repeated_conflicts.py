@@ -5,8 +5,6 @@ Another call usually resolves a conflict, and lets the handler decide on the new
 more often than a call lasts, or if the handler itself writes the list with a client that opkit does not see.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from typing import Any, NamedTuple
 

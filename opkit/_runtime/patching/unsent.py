@@ -4,8 +4,6 @@ Keep a handler's patch until the API server has stored or finally rejected it (r
 The patch may hold the only record of something that the handler has done, such as the ID of an external resource.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 from collections.abc import Callable, Iterator

@@ -5,8 +5,6 @@ Only a new reference or owner can close a cycle. So after one search through all
 searches start from the referrers that have changed.
 """
 
-from __future__ import annotations
-
 import collections
 import itertools
 from collections.abc import Callable, Iterable

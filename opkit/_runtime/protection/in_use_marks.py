@@ -5,8 +5,6 @@ The annotation names the other namespaces that have had a referrer. After a rest
 object with unreadable references may have used the protected one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable
 
 from opkit._core.api.body import Raw, finalizers, metadata, reference

@@ -1,7 +1,5 @@
 """Decide from a list of the referring objects which of them hold a protected object (rules 13.25 and 13.33)."""
 
-from __future__ import annotations
-
 import dataclasses
 import itertools
 from collections.abc import Iterator

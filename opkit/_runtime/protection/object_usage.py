@@ -4,8 +4,6 @@ Find out whether an object is in use, across all protected references of the ope
 The caches can only make finalizers wait. A cleanup can't be undone, so it starts only after a list of the referrers.
 """
 
-from __future__ import annotations
-
 import collections
 import dataclasses
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Protect what an object refers to before its handler is called, and so can start to use it (rule 13.24)."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable
 
@@ -87,5 +85,5 @@ class Protections:
 def _seen_by_handler(hop: Hop, primary: Raw) -> dict[Name, Raw]:
     try:
         return {name_of(raw): raw for raw in hop.read(primary)}
-    except (NotSynced, PermanentError):
+    except NotSynced, PermanentError:
         return {}  # `secondary()` raises the same error

@@ -5,8 +5,6 @@ The cache decides where a finalizer is added. It only proposes removals: those c
 objects are first listed from the API server.
 """
 
-from __future__ import annotations
-
 import asyncio
 import collections
 import contextlib

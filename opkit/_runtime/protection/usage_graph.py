@@ -1,7 +1,5 @@
 """Decide which deletions wait for each other, from protected references and ownership (rule 13.26)."""
 
-from __future__ import annotations
-
 import dataclasses
 import re
 from collections.abc import Callable, Iterable

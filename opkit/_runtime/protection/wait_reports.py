@@ -1,7 +1,5 @@
 """Report in the log and in Events that an object waits until nothing uses it (rule 13.26), or for its dependents."""
 
-from __future__ import annotations
-
 import dataclasses
 import math
 from collections.abc import Callable, Sequence

@@ -4,8 +4,6 @@ Post Warning Events for failed reconciles.
 An Event is posted when an object starts to fail, and whenever it fails differently. Repeated failures are only logged.
 """
 
-from __future__ import annotations
-
 import functools
 import re
 from collections.abc import Callable

@@ -7,8 +7,6 @@ of client-go. The Events of one object keep their order, even across retries, an
 API writes, they require leadership, so a standby posts nothing.
 """
 
-from __future__ import annotations
-
 import asyncio
 import collections
 import contextvars

@@ -1,7 +1,5 @@
 """Hold the caches of each resource, one for each watch selector, and apply the operator's own writes to them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from opkit._core.api.body import Raw, identity

@@ -14,8 +14,6 @@ A terminating object that has kopf's finalizer *inherits* the declared finalizer
 as if they were attached, and an annotation records their success.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Sequence
 

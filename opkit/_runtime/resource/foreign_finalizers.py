@@ -1,7 +1,5 @@
 """Detect finalizers that resemble this operator's but that it must not remove, and log how to resolve them."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 
 from opkit._core.api.body import Raw, is_deleting, metadata, reference

@@ -5,8 +5,6 @@ An object has one lock, one history for `opkit explain` and one `memo`, regardle
 watched. A finalizer that has succeeded in one version counts for all.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable, Container, Iterable, Mapping
 from typing import Any

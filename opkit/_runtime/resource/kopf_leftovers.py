@@ -4,8 +4,6 @@ Report kopf's finalizer on the objects of a kind that no hosted kopf handler ser
 opkit never removes that finalizer, because it may belong to a kopf operator that runs elsewhere.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import dataclasses

@@ -1,7 +1,5 @@
 """Explain how to finish finalizers in a terminating namespace, whose deletion has removed the operator's Role."""
 
-from __future__ import annotations
-
 import re
 import shlex
 

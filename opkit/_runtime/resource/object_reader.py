@@ -1,7 +1,5 @@
 """Define how the objects of one secondary resource are read."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Protocol
 

@@ -4,11 +4,8 @@ Decide which objects of a resource this operator handles: by selector, by shard,
 See rules 3.5 and 8.11 in the specification.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Collection, Sequence
-from typing import TYPE_CHECKING
 
 from opkit._core.api.body import Raw, finalizers, identity, is_deleting, reference
 from opkit._core.api.resource import TrackedResource
@@ -24,9 +21,7 @@ from opkit._runtime.writer import finalizer_list
 from opkit._runtime.writer.field_managers import is_selector_manager, managers_of_finalizer
 from opkit._runtime.writer.writer import ObjectGone, Writer
 from opkit.errors import ApiError
-
-if TYPE_CHECKING:
-    from opkit._leaderelection.shard_ownership import ShardOwnership
+lazy from opkit._leaderelection.shard_ownership import ShardOwnership
 
 logger = get_logger("opkit.finalizers")
 

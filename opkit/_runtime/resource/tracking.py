@@ -1,7 +1,5 @@
 """Update a resource's records of terminating objects and of finalizers, and drop the state of deleted objects."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from opkit._core.api.body import Raw, is_deleting, reference

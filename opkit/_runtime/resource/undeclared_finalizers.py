@@ -1,7 +1,5 @@
 """Track the finalizers that have this operator's domain but no handler, as after a function was renamed."""
 
-from __future__ import annotations
-
 import collections
 import itertools
 from collections.abc import Iterator

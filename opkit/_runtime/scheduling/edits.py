@@ -4,8 +4,6 @@ Tell an edit of an object without a generation from a status update or a heartbe
 An edit may correct what makes the object fail, so it interrupts the backoff.
 """
 
-from __future__ import annotations
-
 import collections
 from collections.abc import Iterator
 from typing import NamedTuple

@@ -4,8 +4,6 @@ Decide whether a reconcile is followed by another, because it created a child th
 A run's own writes trigger nothing, so a handler that takes one step in each run would otherwise wait for the resync.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable
 from typing import NamedTuple

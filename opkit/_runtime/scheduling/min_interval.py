@@ -1,7 +1,5 @@
 """Keep the reconciles of each object a minimum time apart (rule 6.17)."""
 
-from __future__ import annotations
-
 import collections
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Reconcile a kind's owners, and the objects whose handlers found it missing, once its CRD is installed (rule 13.6)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from opkit._core.api.body import metadata

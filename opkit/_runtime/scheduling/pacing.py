@@ -6,8 +6,6 @@ interval, and each accepted call shortens it. First calls and repeated calls hav
 that are always refused don't slow down the others.
 """
 
-from __future__ import annotations
-
 import bisect
 import dataclasses
 import itertools

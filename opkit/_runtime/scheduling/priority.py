@@ -4,8 +4,6 @@ Decide which reconciles can wait at low priority: those of a list or a failover,
 See rules 4.11 and 4.12 in the specification.
 """
 
-from __future__ import annotations
-
 from opkit._core.api.body import Raw
 from opkit._core.api.resource import TrackedResource
 from opkit._core.bounded_dict import BoundedDict

@@ -5,8 +5,6 @@ The caller passes in the time and the random generator, so the policy is determi
 the specification.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import random
 import types

@@ -4,8 +4,6 @@ Turn the triggers of one controller into queued requests, each with its due time
 Watch events, secondary objects, polls and `requeue()` all arrive here. `retry_policy.py` times what follows a run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from opkit._core.api.body import is_deleting, metadata

@@ -1,7 +1,5 @@
 """Track the objects whose handlers got `NotSynced`, so that a list wakes only those that it helps (rule 13.6)."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from opkit._runtime.cache.progress import Scope, WatchProgress

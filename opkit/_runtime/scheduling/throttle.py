@@ -5,8 +5,6 @@ Each throttle key has a `Pacer`. A waiting object gets a due time from it and re
 of queue that is.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import logging
 import math

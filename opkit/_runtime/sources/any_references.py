@@ -1,7 +1,5 @@
 """Index what a function in `@opkit.references("*")` returns, and show each kind's part to its watch (rule 13.38)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 

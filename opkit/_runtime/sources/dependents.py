@@ -5,10 +5,7 @@ A change triggers the primary objects of both its old and its new body, as a `Re
 have their own filters, and no default filters (see rule 2.18 in the specification).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable
-from typing import TYPE_CHECKING
 
 from opkit._core.api.body import Raw
 from opkit._core.api.resource import Resource
@@ -19,9 +16,7 @@ from opkit._runtime.observers.observer import FilteredEvent
 from opkit._runtime.scheduling.scheduler import Scheduler
 from opkit._runtime.sources.relations import Relation
 from opkit._runtime.sources.secondary import Key, Name, name_of
-
-if TYPE_CHECKING:
-    from opkit._registry.predicates.kopf_state import KopfState
+lazy from opkit._registry.predicates.kopf_state import KopfState
 
 # The limit on objects that handlers have used but the watch has not delivered. Deleted ones stay until the next list.
 _MAX_TRACKED = 10_000

@@ -5,8 +5,6 @@ Objects and queries are both indexed by feature: a namespace, a label's key, or 
 only with the queries under its features, and a new query only with the objects under its rarest requirement.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Collection, Hashable, Iterable, Iterator, KeysView, Mapping
 from typing import NamedTuple, TypeVar

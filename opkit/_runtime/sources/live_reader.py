@@ -4,8 +4,6 @@ List the secondary objects from the API server for each reconcile from a shared 
 The previous run may have been in another process, whose writes no cache here is known to have (rule 13.9).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 from opkit._core.api.body import Raw, identity, is_deleting, metadata

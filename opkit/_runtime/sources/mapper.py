@@ -1,7 +1,5 @@
 """Call a mapper, and learn from its results whether it relates objects across namespaces."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Any
 

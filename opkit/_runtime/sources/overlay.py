@@ -4,8 +4,6 @@ Keep API responses for secondary objects that are newer than the cache, so that 
 Each response is dropped once the watch has caught up with it.
 """
 
-from __future__ import annotations
-
 import collections
 import math
 from collections.abc import Iterable

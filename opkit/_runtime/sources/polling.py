@@ -9,8 +9,6 @@ A failing poll backs off without affecting other objects. Event filters don't ap
 replica does not poll. See rule 12.2 in the specification.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import copy

@@ -6,8 +6,6 @@ queried before the handler is called: after a write with an unknown outcome, and
 See rules 13.8 and 13.9 in the specification.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

@@ -4,8 +4,6 @@ Relate primary objects to the objects that a references function names or select
 A namespace selector is a second reference of the same primary object, to the Namespaces that it matches.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable, Collection, Iterator
 from typing import NamedTuple
@@ -95,7 +93,7 @@ class Referenced(Relation):
             return None
         try:
             candidates = self._namespaces.read(primary)
-        except (NotSynced, PermanentError):
+        except NotSynced, PermanentError:
             return frozenset()  # `check` raises it
         return frozenset(name_of(raw)[1] for raw in candidates if target.namespaces.matches(Labeled.of(raw)))
 

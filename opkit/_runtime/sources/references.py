@@ -4,8 +4,6 @@ Index the references that `@opkit.references` functions declare, by name or by l
 A reverse index makes the cost of a secondary object's event independent of the number of primary objects.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 
 from opkit._core.api.body import Raw, identity, reference
@@ -129,7 +127,7 @@ class ChainedIndex:
         """Return the targets at the end of a primary object's chain, as far as they are known."""
         try:
             return tuple(dict.fromkeys(target for raw in self._read(primary) for target in self._index.targets(raw)))
-        except (NotSynced, PermanentError):
+        except NotSynced, PermanentError:
             return ()  # `check` raises it
 
     def check(self, primary: Raw) -> None:

@@ -1,7 +1,5 @@
 """Relate the objects of one secondary resource to the primary objects of one controller, in both directions."""
 
-from __future__ import annotations
-
 import abc
 from collections.abc import Collection, Iterable, Set
 

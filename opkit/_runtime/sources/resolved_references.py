@@ -1,7 +1,5 @@
 """Describe what one primary object refers to at one moment, with its namespace selectors resolved."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Collection, Set
 from typing import NamedTuple

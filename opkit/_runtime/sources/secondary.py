@@ -1,7 +1,5 @@
 """Name primary and secondary objects, and find the primary objects in owner references and in a mapper's result."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, NamedTuple
 

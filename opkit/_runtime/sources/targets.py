@@ -1,7 +1,5 @@
 """Turn the result of a references function into its targets: names and label selectors."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterable, Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Call a validating or mutating handler for an admission request, and build the response."""
 
-from __future__ import annotations
-
 import base64
 import dataclasses
 import http

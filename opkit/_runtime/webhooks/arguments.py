@@ -1,7 +1,5 @@
 """Provide the arguments of admission and conversion handlers."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Coroutine

@@ -1,7 +1,5 @@
 """Convert a custom object between API versions with the user's conversion functions."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

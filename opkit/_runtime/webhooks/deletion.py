@@ -5,8 +5,6 @@ The two objects of such a request can still differ, through defaults and mutatin
 client's changes in `managedFields` before it calls any webhook, which tells them apart.
 """
 
-from __future__ import annotations
-
 import asyncio
 import datetime
 from collections.abc import Iterator

@@ -5,8 +5,6 @@ The HTTPS server, the embedded API server and the event injector all call `Webho
 whether or not it is the leader. See section 23 of the specification.
 """
 
-from __future__ import annotations
-
 import asyncio
 import collections
 import contextlib

@@ -1,7 +1,5 @@
 """Detect changes by a mutating handler that the API server will not store."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Turn the merge patch of a mutating handler into the JSON patch that the API server expects."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import jsonpatch
@@ -24,7 +22,7 @@ def json_patch(raw: Raw, merge_patch: Raw) -> list[Raw]:
         # jsonpatch can miscount the indices in nested lists, and takes `[1]` for `[true]`.
         if same(jsonpatch.apply_patch(clone(before), clone(operations), in_place=True), after):
             return operations
-    except (jsonpatch.JsonPatchException, jsonpointer.JsonPointerException, TypeError, LookupError):
+    except jsonpatch.JsonPatchException, jsonpointer.JsonPointerException, TypeError, LookupError:
         pass
     whole = _merged(raw, merge_patch)
     paths = {key: f"/{jsonpointer.escape(key)}" for key in merge_patch if not same(raw.get(key), whole.get(key))}

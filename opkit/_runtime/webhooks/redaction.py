@@ -1,7 +1,5 @@
 """Describe a webhook handler's exception for the log, without the contents of the objects that it was called for."""
 
-from __future__ import annotations
-
 import base64
 import builtins
 import contextlib

@@ -1,7 +1,5 @@
 """Check the AdmissionReview and ConversionReview requests of an API server, and wrap their responses."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

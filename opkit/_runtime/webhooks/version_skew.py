@@ -5,8 +5,6 @@ That happens during a rolling update that moves a handler to a new version, beca
 change at the same moment as every replica. Passed on unchanged, a renamed field would escape validation.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 import jsonpatch

@@ -1,7 +1,5 @@
 """Build the JSON patch for an annotation that changes together with a finalizer."""
 
-from __future__ import annotations
-
 from opkit._core.api.body import Raw, metadata
 
 

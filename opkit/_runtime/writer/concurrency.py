@@ -1,7 +1,5 @@
 """Send several API requests at once, such as a list for each watched namespace."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TypeVar
@@ -32,7 +30,7 @@ async def map_concurrently(request: Callable[[Item], Awaitable[Result]], items: 
     workers = [asyncio.create_task(work()) for _ in items[:_MAX_CONCURRENT]]
     try:
         await asyncio.gather(*workers)
-    except (Exception, asyncio.CancelledError):
+    except Exception, asyncio.CancelledError:
         for worker in workers:
             worker.cancel()
         await asyncio.wait(workers)

@@ -6,8 +6,6 @@ A status sent to the object after the subresource was added is silently dropped.
 do both.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Sequence

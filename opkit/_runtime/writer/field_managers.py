@@ -1,7 +1,5 @@
 """Name the operator's field managers, and recognize its own entries in `metadata.managedFields`."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Collection, Iterator

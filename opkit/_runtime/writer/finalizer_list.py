@@ -5,8 +5,6 @@ Each change is a conditional JSON patch, which is rebuilt after a conflict. The 
 the finalizers of other controllers are unaffected.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 
 from opkit._core.api.body import Raw, finalizers, is_deleting, metadata, reference

@@ -1,7 +1,5 @@
 """Abort the API requests in flight, with their retries, when leadership or a claim is lost."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any, TypeVar

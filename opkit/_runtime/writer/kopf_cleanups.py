@@ -5,8 +5,6 @@ A finalizer can't be added to a terminating object, so kopf's finalizer stands i
 never got. Without the record, they could not be distinguished from those that have succeeded and were removed.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 
@@ -25,7 +23,7 @@ def recorded_cleanups(raw: Raw) -> dict[str, bool]:
     """Return, by finalizer name, whether an object's cleanup has succeeded. A malformed record counts as empty."""
     try:
         record = json.loads(metadata(raw)["annotations"][CLEANUPS_ANNOTATION])
-    except (KeyError, TypeError, ValueError, RecursionError):
+    except KeyError, TypeError, ValueError, RecursionError:
         return {}
     return {name: done is True for name, done in record.items()} if isinstance(record, dict) else {}
 

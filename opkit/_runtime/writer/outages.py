@@ -5,8 +5,6 @@ A deleted namespace takes the operator's Role with it. But an API server that is
 being replaced, gives the same response for a moment.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 from opkit._core.api.resource import Resource

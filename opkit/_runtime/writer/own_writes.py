@@ -1,7 +1,5 @@
 """Tell the changes that a run has made to its own object from those of other clients."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 from collections.abc import Iterable

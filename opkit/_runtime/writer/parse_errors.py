@@ -1,12 +1,11 @@
 """Report a body that the API server can't parse as `Invalid`, with the field (rule 7.14)."""
 
-from __future__ import annotations
-
 import re
 
 from opkit._core.api.body import Raw
 from opkit._runtime.observers.observer import Write
 from opkit.errors import ApiError, Invalid
+lazy from opkit._kubemodel import malformed, types
 
 # As in `.spec.containers[name="web"].env: duplicate entries`, after the message's prefix or on a line of its own.
 _APPLY_PROBLEM = re.compile(r"(?:: |\n  )(\.(?:[^\s\[]|\[[^\]\n]*\])+): (.*)")
@@ -44,9 +43,6 @@ def as_invalid(error: ApiError, write: Write) -> Invalid:
 
 
 def _malformed_fields(error: ApiError, write: Write) -> list[str]:
-    # Imported lazily, so that loading `_kubemodel` does not delay startup.
-    from opkit._kubemodel import malformed, types
-
     body = write.body
     builtin = types.kind_type(write.resource.api_version, write.resource.kind)
     if builtin is None:

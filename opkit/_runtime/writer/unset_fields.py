@@ -5,13 +5,11 @@ For a custom kind, that takes its OpenAPI schema, which needs no RBAC rule. Wher
 are sent until it rejects them. `_kubemodel` is imported lazily, so that it does not delay startup.
 """
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import re
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import msgspec
 
@@ -21,9 +19,11 @@ from opkit._core.api.resource import Resource
 from opkit._logging import get_logger
 from opkit._runtime.writer.parse_errors import causes_of
 from opkit.errors import ApiError
+lazy from opkit._kubemodel import nulls, types
+lazy from opkit._kubemodel.structure import SchemaNode
 
-if TYPE_CHECKING:
-    from opkit._kubemodel.structure import SchemaNode
+# A dataclass evaluates its annotations, so an alias keeps this import lazy.
+type _SchemaNode = SchemaNode
 
 logger = get_logger("opkit.objects")
 
@@ -45,7 +45,7 @@ def _may_have(code: int, value: Any) -> bool:
     """Return whether a value's MessagePack encoding has this byte, which is much faster than searching the value."""
     try:
         return code in _encode(value)
-    except (TypeError, ValueError, OverflowError):
+    except TypeError, ValueError, OverflowError:
         return True
 
 
@@ -53,8 +53,6 @@ def omit_all(value: Raw) -> Raw:
     """Return a part of a manifest in which null is never a value, such as its metadata, without any `None`."""
     if not may_have_null(value):
         return value
-    from opkit._kubemodel import nulls
-
     kept: Raw = nulls.omit_by_type(value)
     return kept
 
@@ -63,8 +61,6 @@ async def keep_emptied_structs(
     resource: Resource, body: Raw, manifest: Raw, owned: Callable[[], Awaitable[Raw]]
 ) -> None:
     """Put those nulls of a manifest back into the body of its apply without which a struct would disappear."""
-    from opkit._kubemodel import nulls, types
-
     builtin = types.kind_type(resource.api_version, resource.kind)
     if builtin is not None and _may_have(_EMPTY_MAP, body) and body != manifest:
         nulls.restore_owned(body, manifest, builtin.name, await owned())
@@ -74,7 +70,7 @@ async def keep_emptied_structs(
 class _CustomKind:
     """Hold what is known about the nulls of a kind without a Go type."""
 
-    schema: SchemaNode | None = None
+    schema: _SchemaNode | None = None
     expires: float | None = None
     rejected: set[str] = dataclasses.field(default_factory=set)
     """The paths at which the server has rejected a null."""
@@ -82,8 +78,6 @@ class _CustomKind:
 
     def omit(self, manifest: Raw) -> Raw:
         """Return a manifest with only the nulls that may be values."""
-        from opkit._kubemodel import nulls
-
         body: Raw = nulls.omit_by_schema(manifest, self.schema, is_free_form=True)
         if self.rejected:
             body = nulls.omit_at(body, self.rejected)
@@ -92,8 +86,6 @@ class _CustomKind:
 
 def _go_type(resource: Resource) -> str | None:
     """Return the name of a built-in kind's Go type, which is empty if it is unknown, or `None` for a custom kind."""
-    from opkit._kubemodel import types
-
     if (builtin := types.kind_type(resource.api_version, resource.kind)) is not None:
         return builtin.name
     return None if "." in resource.group else ""  # the group of a CRD always has a dot
@@ -108,8 +100,6 @@ class UnsetFields:
 
     async def omit(self, resource: Resource, manifest: Raw, *, refresh: bool = True) -> Raw:
         """Return a manifest without its unset fields. Without `refresh`, an expired schema will do."""
-        from opkit._kubemodel import nulls
-
         go_type = _go_type(resource)
         kept: Raw = nulls.omit_by_type(manifest, go_type or "")
         if go_type is not None or kept == manifest:
@@ -121,8 +111,6 @@ class UnsetFields:
 
     def omit_without_request(self, resource: Resource, manifest: Raw) -> Raw | None:
         """Return what `omit` does without `refresh`, or `None` if that may need a request."""
-        from opkit._kubemodel import nulls
-
         if (kind := self._kinds.get(resource)) is not None and kind.expires is not None:
             return kind.omit(manifest)
         go_type = _go_type(resource)
@@ -136,8 +124,6 @@ class UnsetFields:
 
     def omit_rejected(self, resource: Resource, body: Raw, error: ApiError) -> Raw:
         """Return a body without the nulls that a validation error rejects, and omit them from later manifests too."""
-        from opkit._kubemodel import nulls
-
         if (kind := self._kinds.get(resource)) is None:
             return body
         for cause in causes_of(error):
@@ -147,8 +133,6 @@ class UnsetFields:
         return kept
 
     async def _fetch(self, resource: Resource, kind: _CustomKind) -> None:
-        from opkit._kubemodel.structure import SchemaNode
-
         async with kind.fetching:
             if kind.expires is not None and not self.is_expired(resource):
                 return

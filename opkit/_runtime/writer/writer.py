@@ -6,14 +6,12 @@ the specification). Each response goes into the caches at once, so that they can
 that the write causes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import collections
 import functools
 import time
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TYPE_CHECKING, Protocol, TypeVar
+from typing import Protocol, TypeVar
 
 from opkit._client.transport.retries import has_unknown_outcome, is_unparsable, own_conflict
 from opkit._core.api.body import Raw, identity, metadata, reference
@@ -34,9 +32,7 @@ from opkit._runtime.writer.outages import Outages
 from opkit._runtime.writer.parse_errors import as_invalid
 from opkit._runtime.writer.unset_fields import UnsetFields, may_have_null
 from opkit.errors import ApiError, Forbidden, NotFound, is_not_leading
-
-if TYPE_CHECKING:
-    from opkit._client.injected.writes import ClientWrite
+lazy from opkit._client.injected.writes import ClientWrite
 
 
 def version_of(raw: Raw) -> str | None:
@@ -695,7 +691,7 @@ class Writer:
                 invalid._target = error._target
                 raise invalid from None
             raise
-        except (TypeError, ValueError):  # could not be serialized
+        except TypeError, ValueError:  # could not be serialized
             is_rejected = True
             raise
         finally:

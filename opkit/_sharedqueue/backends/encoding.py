@@ -6,8 +6,6 @@ clock. Unknown fields are ignored and missing ones have defaults, so that two ve
 an upgrade.
 """
 
-from __future__ import annotations
-
 import functools
 import json
 from json.encoder import encode_basestring as quoted

@@ -4,8 +4,6 @@ Keep a shared work queue in memory, for tests and as the simplest example of a `
 Several clients in one event loop can share the data. The queue uses the loop's clock, so it works in virtual time.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

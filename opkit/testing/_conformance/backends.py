@@ -5,8 +5,6 @@ share.
 The tests use the real clock of the queue's database, and their assertions allow for a slow machine.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import inspect

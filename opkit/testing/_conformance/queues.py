@@ -1,7 +1,5 @@
 """Define the conformance tests for implementations of `opkit.queue.Queue`."""
 
-from __future__ import annotations
-
 import random
 
 from opkit._core.reconcile.triggers import Trigger

@@ -1,7 +1,5 @@
 """Send HTTP requests over a simulated process's connection, so that they meet the same faults as opkit's requests."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

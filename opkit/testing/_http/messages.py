@@ -1,7 +1,5 @@
 """Represent HTTP requests and responses in memory, and pass requests to the embedded API server's handler."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import http
@@ -79,7 +77,7 @@ class Request:
         """Return the resource that the path names, or `None` for discovery and unknown paths."""
         try:
             return routes.resolve(store, self.segments) if self.segments else None
-        except (routes.NoSuchPath, ApiError):
+        except routes.NoSuchPath, ApiError:
             return None
 
     def verb(self, route: routes.Route) -> str:

@@ -1,7 +1,5 @@
 """Tell the simulated network how long the sender of the current request waits for a response."""
 
-from __future__ import annotations
-
 from contextvars import ContextVar
 
 from opkit._client.timeouts import RESPONSE_TIMEOUT

@@ -1,7 +1,5 @@
 """Pass the requests of the `kubernetes_asyncio` library, which uses aiohttp, to the simulated cluster."""
 
-from __future__ import annotations
-
 import contextlib
 import importlib
 import json

@@ -1,17 +1,14 @@
 """Pass the requests of the `kubernetes` and pykube libraries, which use urllib3, to the simulated cluster."""
 
-from __future__ import annotations
-
 import io
 from collections.abc import Callable, Iterator, Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import urllib3
+lazy import requests
 
 from opkit.testing._libraries.destination import Destination, destination_of
-
-if TYPE_CHECKING:
-    from opkit.testing._http.messages import Response
+lazy from opkit.testing._http.messages import Response
 
 
 def redirected(pools: Any) -> Any:
@@ -54,7 +51,6 @@ class _SimulatedPools(urllib3.PoolManager):
 
 def pykube_send(original: Callable[..., Any]) -> Callable[..., Any]:
     """Return a replacement for the `send` method of pykube's `requests` adapter."""
-    import requests
 
     def send(adapter: Any, request: Any, **options: Any) -> Any:
         if (destination := destination_of(request.url)) is None:

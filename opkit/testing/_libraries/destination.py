@@ -1,7 +1,5 @@
 """Decide which requests of a handler's own client go to the simulated cluster, and deliver them."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses
@@ -11,7 +9,7 @@ import random
 import threading
 import urllib.parse
 from collections.abc import Callable, Coroutine, Iterator, Mapping
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+from typing import Any, Protocol, TypeVar
 
 import yaml
 
@@ -21,10 +19,9 @@ from opkit.testing._callers import caller
 from opkit.testing._developer import KUBECONFIG
 from opkit.testing._request_attributes import Attributes
 from opkit.testing._virtual_time import VirtualLoop
-
-if TYPE_CHECKING:
-    from opkit.testing._http.client import Connection
-    from opkit.testing._http.messages import Request, Response
+lazy from opkit.testing._http import client, messages
+lazy from opkit.testing._http.client import Connection
+lazy from opkit.testing._http.messages import Request, Response, respond
 
 T = TypeVar("T")
 
@@ -72,8 +69,6 @@ class Destination:
 
         `timeout` limits each wait, in virtual seconds. Raises `OSError` if there is no response.
         """
-        from opkit.testing._http import client, messages
-
         request, process = messages.Request(method, url, headers, body), self.process()
         if process is None:
             return _during_import(request, self), bytes
@@ -92,8 +87,6 @@ class Destination:
         self, method: str, url: str, headers: Mapping[str, str], body: Any, timeout: float | None
     ) -> Response:
         """Send an async client's request. Raises `OSError` if there is no response."""
-        from opkit.testing._http import client, messages
-
         process = self.process()
         if process is None or asyncio.get_running_loop() is not process.loop:  # as under `asyncio.run`
             with _one_at_a_time:
@@ -142,8 +135,6 @@ def no_connections(url: object) -> None:
 
 def _during_import(request: Request, destination: Destination) -> Response:
     """Respond to a request that is sent before the operator runs. An empty cluster suffices for discovery."""
-    from opkit.testing._http.messages import respond
-
     if request.attributes is not None:
         destination.import_requests[request.attributes] = caller()
     store = destination.store

@@ -1,7 +1,5 @@
 """Create the clients that handlers take as arguments, for the simulated cluster."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from opkit._client.auth.connection_info import ConnectionInfo
@@ -9,6 +7,7 @@ from opkit._client.injected.clients import make_client
 from opkit._client.injected.timeouts import add_timeouts
 from opkit._runtime.operator import Operator
 from opkit.testing._libraries.destination import SERVER
+lazy from opkit.testing._libraries.asynchronous import injected_client
 
 _INFO = ConnectionInfo(server=SERVER, default_namespace="default")
 
@@ -34,8 +33,6 @@ def simulated_client(library: str, operator: Operator) -> Any:
     manager = operator._internals.manager
     assert manager is not None
     if library == "kubernetes_asyncio":  # in production, it has a transport of its own
-        from opkit.testing._libraries.asynchronous import injected_client
-
         client = injected_client(manager._leader_state.check_call, operator._on_client_write)
     else:
         client = make_client(library, _Credentials(), manager._leader_state.check_call, operator._on_client_write)

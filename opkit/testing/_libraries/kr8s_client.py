@@ -5,8 +5,6 @@ kr8s is async inside, and runs its blocking calls in the event loop of a backgro
 a virtual loop instead, so that their waits take virtual time. Only requests for other servers still use the portal.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import contextvars

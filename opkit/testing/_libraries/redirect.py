@@ -5,8 +5,6 @@ The patches replace the default credentials, so that loading them needs no clust
 that was created before the test does not reach the developer's cluster either.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import os
@@ -19,6 +17,8 @@ from opkit._registry.loader.import_hook import patching_modules
 from opkit.testing._developer import KUBECONFIG, current_kubeconfig
 from opkit.testing._libraries.destination import SERVER, Destination, Process, delivering, no_connections
 from opkit.testing._request_attributes import Attributes
+lazy from opkit.testing._libraries import asynchronous, kr8s_client
+lazy from opkit.testing._libraries.blocking import pykube_send, redirected
 
 _SIMULATED_KUBECONFIG = str(Path(__file__).with_name("kubeconfig.yaml"))
 
@@ -161,14 +161,10 @@ class _Patches:
             self._wrap(module, getattr(module, "InClusterConfigLoader", None), "load_and_set", lambda _: load_and_set)
 
     def blocking_transport(self, module: ModuleType) -> None:
-        from opkit.testing._libraries.blocking import redirected
-
         self._transport(module, redirected)
 
     def async_transport(self, module: ModuleType) -> None:
         def redirected(session: Any) -> Any:
-            from opkit.testing._libraries import asynchronous
-
             return asynchronous.redirected(session)
 
         self._transport(module, redirected)
@@ -207,15 +203,11 @@ class _Patches:
             self._wrap(module, owner, "from_service_account", lambda _: classmethod(from_service_account))
 
     def pykube_transport(self, module: ModuleType) -> None:
-        from opkit.testing._libraries.blocking import pykube_send
-
         self._wrap(module, getattr(module, "KubernetesHTTPAdapter", None), "send", pykube_send)
 
     def kr8s(self, module: ModuleType) -> None:
         if not hasattr(getattr(module, "_async_utils", None), "Portal"):
             return  # an old version, or the user's own module
-        from opkit.testing._libraries import kr8s_client
-
         self._default(kr8s_client.api_class(), lambda _: kr8s_client.Cache(), "_instances")
         for owner, name, value in kr8s_client.replacements(module, _SIMULATED_KUBECONFIG):
             self._set(owner, name, value)

@@ -1,7 +1,5 @@
 """Reject the requests that the generated roles don't allow, and keep them to fail the test."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from opkit._apiserver.store import ClusterStore

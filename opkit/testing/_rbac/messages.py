@@ -1,7 +1,5 @@
 """Describe a denied request, to the operator as a 403 and to the test with its remedy."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from opkit._generate.deployment_options.installation import Installation

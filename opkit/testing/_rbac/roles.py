@@ -1,7 +1,5 @@
 """Derive the roles that `opkit generate` gives an operator under test, and decide which requests they allow."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Mapping, Sequence
 from pathlib import Path

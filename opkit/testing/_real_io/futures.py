@@ -1,7 +1,5 @@
 """Record what each future stands for and which task awaits it, because asyncio keeps neither fact."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import enum

@@ -5,8 +5,6 @@ A handler call that waits for real work stops the clock until that work ends, or
 on the clock, or never end. They stop it for a grace period, and a line that has used up its period gets no second one.
 """
 
-from __future__ import annotations
-
 import collections
 import dataclasses
 from collections.abc import Iterator, Mapping, Sequence

@@ -4,8 +4,6 @@ Provide the virtual-time event loop of `real_io=True`, which has asyncio's socke
 Real events are delivered only when nothing else is ready, so their speed does not change the order of simulated work.
 """
 
-from __future__ import annotations
-
 import asyncio
 import collections
 import concurrent.futures

@@ -1,7 +1,5 @@
 """Check that a call could be sent to another process, and run it in this one, where it sees the test's mocks."""
 
-from __future__ import annotations
-
 import concurrent.futures
 import io
 import pickle

@@ -5,8 +5,6 @@ libpq and gRPC open their sockets in C, so connections are found among the file 
 the event loop runs are the operator's, unless one of the test's threads has opened or accepted them.
 """
 
-from __future__ import annotations
-
 import concurrent.futures.thread
 import contextlib
 import functools

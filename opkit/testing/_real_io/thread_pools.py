@@ -7,8 +7,6 @@ to the first process that uses it or shuts it down. Until that one releases it, 
 This relies on private parts of `ThreadPoolExecutor`, which tests/unit/testing/test_asyncio_contract.py checks.
 """
 
-from __future__ import annotations
-
 import concurrent.futures.thread
 import copy
 import functools

@@ -6,8 +6,6 @@ even if that replica is idle. A test therefore passes only if leader election ke
 lucky timing.
 """
 
-from __future__ import annotations
-
 import collections
 import contextlib
 import datetime

@@ -1,7 +1,5 @@
 """Let a test edit or delete Leases, as an administrator could with kubectl."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from opkit.testing._cluster_edits import ClusterEdits

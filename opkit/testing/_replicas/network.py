@@ -5,8 +5,6 @@ Requests, responses and watch events arrive after a delay, on a timeline that is
 message that has been sent still arrives if its sender is paused or killed. The server executes each request on arrival.
 """
 
-from __future__ import annotations
-
 import asyncio
 import collections
 import contextlib

@@ -1,7 +1,5 @@
 """Inject random faults into a replica group, repeatably from its seed."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 

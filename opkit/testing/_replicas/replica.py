@@ -1,7 +1,5 @@
 """Simulate one pod of a replica group, with its own process, clock and network connection."""
 
-from __future__ import annotations
-
 import contextlib
 import datetime
 import functools

@@ -1,7 +1,5 @@
 """Decide whether a problem is only a note, and suggest the schema rule that would prevent it."""
 
-from __future__ import annotations
-
 import re
 
 from opkit.testing._cluster_state import MISSING

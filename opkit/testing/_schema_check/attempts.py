@@ -7,8 +7,6 @@ A variant can be turned down in two ways, and neither is a bug:
 - It is *declined* if it is stored, but the operator does not apply it, as with `PermanentError`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import copy
 import dataclasses

@@ -1,7 +1,5 @@
 """Validate the arguments of `check_schema`, choose the variants, and confirm and report the findings."""
 
-from __future__ import annotations
-
 import contextlib
 import fnmatch
 import functools

@@ -1,7 +1,5 @@
 """Compare the results of changes, and describe stale children, replaced data, collisions and leftovers."""
 
-from __future__ import annotations
-
 import base64
 import collections
 import re

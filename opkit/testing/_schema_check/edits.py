@@ -8,8 +8,6 @@ Edit the example into a variant and back, and judge each step.
 | 3. repeat both with Pods that never get ready  | from before that edit                |
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterator
 

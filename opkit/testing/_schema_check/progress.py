@@ -1,7 +1,5 @@
 """Show how far a long schema check has come."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sys

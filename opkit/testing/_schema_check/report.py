@@ -1,7 +1,5 @@
 """Format the findings of `check_schema`, grouped by cause."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 

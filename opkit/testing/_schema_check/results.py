@@ -1,7 +1,5 @@
 """Describe what an operator did after one change, and tell whether it has failed or has declined the change."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import json

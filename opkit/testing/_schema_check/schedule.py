@@ -8,8 +8,6 @@ The check compares states from different times. So it first leaves an object alo
   earlier ones rightly keep the old spec.
 """
 
-from __future__ import annotations
-
 import collections
 import dataclasses
 import itertools

@@ -1,7 +1,5 @@
 """Advance virtual time from one scheduled change to the next, even if they are months apart."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 from opkit._core.reconcile.triggers import Trigger

@@ -1,7 +1,5 @@
 """Create, edit and delete custom objects in one simulated cluster, and stand in for the controllers of workloads."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import json

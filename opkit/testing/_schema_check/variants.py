@@ -1,7 +1,5 @@
 """List the variants of an example manifest. Each has another name, or another value in one field."""
 
-from __future__ import annotations
-
 import bisect
 import functools
 import json
@@ -260,7 +258,7 @@ def value_at(value: Any, path: Path) -> Any:
     """Return the value at a path, or `MISSING`."""
     try:
         return functools.reduce(lambda parent, key: parent[key], path, value)
-    except (LookupError, TypeError):
+    except LookupError, TypeError:
         return MISSING
 
 

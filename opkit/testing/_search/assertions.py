@@ -4,8 +4,6 @@ Let a run continue after a failed assertion, so that the later ones are checked 
 During a search, the functions of the test's module run with a `with` block around each assertion.
 """
 
-from __future__ import annotations
-
 import ast
 import contextlib
 import copy

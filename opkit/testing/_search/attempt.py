@@ -1,7 +1,5 @@
 """Run a test with one fault, and give the operator time to recover after each step."""
 
-from __future__ import annotations
-
 import collections
 import contextlib
 import dataclasses

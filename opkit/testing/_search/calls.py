@@ -1,7 +1,5 @@
 """Compare the calls that a fake has recorded with those of the run without faults."""
 
-from __future__ import annotations
-
 import collections
 import contextlib
 import dataclasses

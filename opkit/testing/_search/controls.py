@@ -1,7 +1,5 @@
 """Inspect and drive an injector's operator. No other module of the search uses the injector's private members."""
 
-from __future__ import annotations
-
 import collections
 import contextlib
 import datetime

@@ -1,7 +1,5 @@
 """Decide which differences from the run without faults a correct operator can show."""
 
-from __future__ import annotations
-
 import collections
 import dataclasses
 from collections.abc import Collection, Sequence

@@ -1,7 +1,5 @@
 """List the faults that a recorded test could meet, and describe them."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterator, Sequence
 from typing import Literal

@@ -5,8 +5,6 @@ Each rule is a function that returns its evidence, or "" if it does not apply. A
 `checkpoint()`.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import re
 from collections.abc import Callable, Mapping, Sequence

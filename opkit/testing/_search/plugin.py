@@ -5,8 +5,6 @@ pytest has no public way to run a test again with fresh fixtures, so this uses `
 pytest-rerunfailures does.
 """
 
-from __future__ import annotations
-
 import ast
 import contextlib
 import dataclasses

@@ -1,7 +1,5 @@
 """Record a run of a test without faults: what the test changed, what the operator requested, and the results."""
 
-from __future__ import annotations
-
 import collections
 import dataclasses
 from collections.abc import Callable, Iterator

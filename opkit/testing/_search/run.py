@@ -1,7 +1,5 @@
 """Create the injectors of one run of a test, and keep the results of its assertions."""
 
-from __future__ import annotations
-
 import contextlib
 import datetime
 from collections.abc import Callable, Collection, Iterator

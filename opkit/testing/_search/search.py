@@ -1,7 +1,5 @@
 """Run a test again for each fault, and report the attempts that fail."""
 
-from __future__ import annotations
-
 import contextlib
 import copy
 import dataclasses

@@ -1,7 +1,5 @@
 """List the rules by which the search skips an attempt, because its result says nothing about the operator."""
 
-from __future__ import annotations
-
 import dataclasses
 import enum
 

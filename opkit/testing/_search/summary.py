@@ -1,13 +1,10 @@
 """Report a test's findings, and print what the fault search has tried, excused and left out."""
 
-from __future__ import annotations
-
 import collections
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-if TYPE_CHECKING:
-    from opkit.testing._search.search import Result
+lazy from opkit.testing._search.search import Result
 
 # The tests or attempts that are named for one reason, and the causes in a report, unless pytest is verbose.
 _NAMED = 3

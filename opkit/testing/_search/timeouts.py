@@ -1,7 +1,5 @@
 """Give each run of a searched test the whole timeout of pytest-timeout and faulthandler, and notice interruptions."""
 
-from __future__ import annotations
-
 import contextlib
 import faulthandler
 import signal

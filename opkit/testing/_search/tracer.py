@@ -5,8 +5,6 @@ A test is a sequence of rounds. A round has the changes that the test makes in a
 lets the operator run, such as `drain()`.
 """
 
-from __future__ import annotations
-
 import collections
 import contextlib
 import dataclasses

@@ -5,8 +5,6 @@ If an attempt fails, it is repeated with a view that shows these as they were wi
 assertions decide, and nothing has to be guessed from their text.
 """
 
-from __future__ import annotations
-
 import collections
 import contextlib
 import copy

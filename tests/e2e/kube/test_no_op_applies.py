@@ -44,7 +44,7 @@ def value_at(body, path):
     try:
         for step in steps_of(path):
             body = body[step]
-    except (LookupError, TypeError):
+    except LookupError, TypeError:
         return ABSENT
     return body
 

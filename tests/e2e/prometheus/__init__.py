@@ -77,7 +77,7 @@ class Prometheus:
             response = urllib.request.urlopen(f"{self._url}/-/ready", timeout=5)
         except urllib.error.HTTPError as error:
             response = error
-        except (urllib.error.URLError, ConnectionError):
+        except urllib.error.URLError, ConnectionError:
             return False
         with response:
             return response.status == 200

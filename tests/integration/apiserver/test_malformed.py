@@ -110,7 +110,7 @@ def test_body_of_50_mb_is_413(server):
             try:
                 for _ in range(800):
                     connection.sendall(block)
-            except (BrokenPipeError, ConnectionResetError):
+            except BrokenPipeError, ConnectionResetError:
                 pass  # the server has already responded and closed
             assert b" 413 " in connection.recv(200).splitlines()[0]
 

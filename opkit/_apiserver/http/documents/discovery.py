@@ -1,7 +1,5 @@
 """Build the API discovery documents."""
 
-from __future__ import annotations
-
 from opkit._apiserver.kinds.kind import SUBRESOURCE_VERBS, Endpoint, Kind
 from opkit._apiserver.store import ClusterStore
 from opkit._core.api.body import Raw

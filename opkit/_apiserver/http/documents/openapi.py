@@ -1,7 +1,5 @@
 """Build the OpenAPI documents that kubectl needs for apply, replace, explain and validation."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Generate OpenAPI v2 and v3 schemas for built-in kinds, with merge rules but without descriptions."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Convert objects to Table and PartialObjectMetadata responses."""
 
-from __future__ import annotations
-
 import datetime
 import itertools
 from typing import Any
@@ -120,7 +118,7 @@ def _age(value: str, now: datetime.datetime) -> str:
     """Format the age of a timestamp as kubectl does, with at most two units."""
     try:
         seconds = int((now - datetime.datetime.fromisoformat(value)).total_seconds())
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return "<invalid>"
     if seconds < 0:
         # The clocks of two machines may differ by a second.

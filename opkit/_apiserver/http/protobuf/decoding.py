@@ -5,8 +5,6 @@ The field numbers come from `types.json`, whereas the protobuf library would nee
 are always JSON, which all clients accept.
 """
 
-from __future__ import annotations
-
 import base64
 import datetime
 import math

@@ -4,8 +4,6 @@ Encode the OpenAPI v2 document as protobuf, the only format that older versions 
 Only the parts that they read are encoded: schemas and patch parameters.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Read and write the protobuf wire format. Malformed input raises `ValueError`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 Value = int | bytes

@@ -5,8 +5,6 @@ Two queue entries for the same object are merged in Python, with optimistic conc
 entry only if the row is unchanged, and otherwise returns the current row.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -121,7 +119,7 @@ class PostgresBackend:
         """
         try:
             resource, controller, due, is_over = json.loads(message or "")
-        except (ValueError, TypeError):
+        except ValueError, TypeError:
             # Another program or opkit version may use the same channel.
             for wakeup in self._wakeups.values():
                 wakeup.has_work.set()

@@ -4,8 +4,6 @@ Manage a small pool of PostgreSQL connections, and one connection that listens f
 Every failure becomes a one-line `QueueBackendError` without the password.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re
@@ -78,7 +76,7 @@ class PostgresConnections:
         async with self._use() as connection:
             try:
                 version = await connection.fetchval(sql.READ_LAYOUT)
-            except (asyncpg.UndefinedTableError, asyncpg.InvalidSchemaNameError):
+            except asyncpg.UndefinedTableError, asyncpg.InvalidSchemaNameError:
                 version = await self._create_tables(connection)
         if version > sql.LAYOUT:
             raise QueueBackendError(
@@ -111,7 +109,7 @@ class PostgresConnections:
                 try:
                     rows: Sequence[Any] = await connection.fetch(statement, *arguments)
                     return rows
-                except (asyncpg.DeadlockDetectedError, asyncpg.SerializationError):
+                except asyncpg.DeadlockDetectedError, asyncpg.SerializationError:
                     pass
                 except asyncpg.UndefinedTableError:
                     # The table was dropped.

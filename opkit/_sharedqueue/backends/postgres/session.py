@@ -1,7 +1,5 @@
 """Open sessions on the servers of a PostgreSQL URL, directly or through a connection pooler."""
 
-from __future__ import annotations
-
 import contextlib
 import random
 import socket

@@ -8,8 +8,6 @@ single-column condition can use. `OFFSET 0` keeps a subquery from becoming a joi
 Each statement is its own transaction, so a stalled client never holds a lock.
 """
 
-from __future__ import annotations
-
 LAYOUT = 1
 """The version of the queue's database schema. A database with a higher version was set up by a newer opkit."""
 

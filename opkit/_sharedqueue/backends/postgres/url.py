@@ -5,8 +5,6 @@ asyncpg splits URLs differently, and sends the parameters that it does not know 
 Errors never quote a value from the URL, because after a typo any value may contain part of the password.
 """
 
-from __future__ import annotations
-
 import configparser
 import dataclasses
 import os
@@ -185,7 +183,7 @@ def _service(name: str | None) -> dict[str, str]:
     try:
         services.read_string(reader.read_text(path))
         return {key: value for key, value in services.items(name) if value}
-    except (OSError, reader.FileError, configparser.Error):
+    except OSError, reader.FileError, configparser.Error:
         raise QueueBackendError(
             f"the queue's PostgreSQL service can't be read from {path}; define it there, or set PGSERVICEFILE"
         ) from None

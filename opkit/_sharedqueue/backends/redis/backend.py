@@ -5,8 +5,6 @@ A Lua script orders the queue entries and assigns them to workers. Two entries f
 and the result is stored only if the queued entry is still unchanged.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

@@ -4,8 +4,6 @@ Manage the Redis connections for commands and for notifications, and convert the
 This is the only module that imports the driver.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -90,7 +88,7 @@ class RedisConnections:
         self._name, self._notify = f"{{{name}}}", notify
         try:
             self._clients = [_client(reading) for reading in redis_url.interpretations(url)]
-        except (TypeError, ValueError):  # the message may contain part of the password
+        except TypeError, ValueError:  # the message may contain part of the password
             raise QueueBackendError(
                 "the queue's URL can't be read: use redis://user:password@host:6379/0, with %40 for an @ "
                 "in the password, rediss:// for TLS, and only redis-py's options in the query"

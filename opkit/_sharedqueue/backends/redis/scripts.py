@@ -16,8 +16,6 @@ name in braces, so that Redis Cluster keeps them on one node:
     news                        the channel: "DUE QUEUE" of the earliest entry that a call has made available
 """
 
-from __future__ import annotations
-
 FORMAT = 1
 """The version of the queue's storage format in Redis, which the module docstring describes."""
 

@@ -1,7 +1,5 @@
 """Translate a URL that redis-cli accepts into one that redis-py reads in the same way."""
 
-from __future__ import annotations
-
 import re
 from urllib.parse import quote
 
