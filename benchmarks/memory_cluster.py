@@ -51,7 +51,7 @@ class MemoryCluster:
         since: str | None = None,
         cached: bool = False,
         inactivity_timeout: float | None = None,
-    ) -> AsyncGenerator[Batch, None]:
+    ) -> AsyncGenerator[Batch]:
         yield Mark.BEGIN_LIST
         yield Mark.END_LIST
         yield [("BOOKMARK", {"metadata": {"resourceVersion": "0"}})]
@@ -61,7 +61,7 @@ class MemoryCluster:
         while True:
             yield await self._events[scope.resource.plural].get()
 
-    async def topology(self, *_: Any) -> AsyncGenerator[Topology, None]:
+    async def topology(self, *_: Any) -> AsyncGenerator[Topology]:
         yield Topology(self._resources, frozenset({None}))
         await asyncio.Event().wait()
 

@@ -15,9 +15,7 @@ import tempfile
 import time
 from collections.abc import AsyncIterator, Awaitable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 _PEERS = Path(__file__).parent / "peers"
 ROOT = _PEERS.parents[1]
@@ -89,7 +87,7 @@ class Process:
             raise PeerFailed(f"{self.name} reported nothing for {_TIMEOUT:g} s") from None
         raise PeerFailed(f"{self.name} ended with {await self._process.wait()}; run its command by hand to see why")
 
-    async def until(self, event: Awaitable[T]) -> T:
+    async def until[T](self, event: Awaitable[T]) -> T:
         """Await a result, unless the peer exits or times out first. Raises `PeerFailed`."""
         waiting = asyncio.ensure_future(event)
         ended = asyncio.ensure_future(self._process.wait())

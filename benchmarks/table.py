@@ -37,7 +37,7 @@ def _ratio(ratio: Spread) -> str:
 def _table(header: Sequence[str], rows: Iterable[Sequence[str]]) -> list[str]:
     rows = [header, *rows]
     widths = [max(len(row[column]) for row in rows) for column in range(len(header))]
-    lines = [f"| {' | '.join(map(str.ljust, row, widths))} |" for row in rows]
+    lines = [f"| {' | '.join(map(str.ljust, row, widths, strict=False))} |" for row in rows]
     return [lines[0], f"|{'|'.join('-' * (width + 2) for width in widths)}|", *lines[1:]]
 
 

@@ -43,12 +43,12 @@ def _function(node: ast.FunctionDef | ast.AsyncFunctionDef) -> str:
 def _parameters(arguments: ast.arguments) -> list[str]:
     positional = [*arguments.posonlyargs, *arguments.args]
     defaults: list[ast.expr | None] = [None] * (len(positional) - len(arguments.defaults))
-    found = list(map(_parameter, positional, [*defaults, *arguments.defaults]))
+    found = list(map(_parameter, positional, [*defaults, *arguments.defaults], strict=True))
     if arguments.posonlyargs:
         found.insert(len(arguments.posonlyargs), "/")
     if arguments.vararg or arguments.kwonlyargs:
         found.append(f"*{ast.unparse(arguments.vararg)}" if arguments.vararg else "*")
-    found += map(_parameter, arguments.kwonlyargs, arguments.kw_defaults)
+    found += map(_parameter, arguments.kwonlyargs, arguments.kw_defaults, strict=True)
     if arguments.kwarg:
         found.append(f"**{ast.unparse(arguments.kwarg)}")
     found = [text for text in found if text.partition(":")[0] not in ("self", "cls")]

@@ -12,7 +12,7 @@ import dataclasses
 import functools
 import itertools
 from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from opkit import _tracing
 from opkit._apiserver import errors, scale, topology
@@ -44,8 +44,6 @@ from opkit._core.api.resolution import resolution_error
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.api.secret_errors import redact_error
 from opkit.errors import ApiError
-
-_T = TypeVar("_T")
 
 _MANAGER = "opkit"
 """The default field manager."""
@@ -242,7 +240,7 @@ class SimulatedCluster:
         since: str | None = None,
         cached: bool = False,
         inactivity_timeout: float | None = None,
-    ) -> AsyncGenerator[Batch, None]:
+    ) -> AsyncGenerator[Batch]:
         selection = Selection.parse(scope.namespace, scope.label_selector, scope.field_selector)
         if scope.shards is not None:
             selection = dataclasses.replace(selection, shards=self.store.shards(scope.shards))
@@ -275,7 +273,7 @@ class SimulatedCluster:
 
     async def _changes(
         self, resource: Resource, selection: Selection, version: int, inactivity_timeout: float | None
-    ) -> AsyncGenerator[Batch, None]:
+    ) -> AsyncGenerator[Batch]:
         wakeup = Wakeup()
 
         def request(endpoint: Endpoint) -> tuple[Endpoint, Watcher]:
@@ -311,7 +309,7 @@ class SimulatedCluster:
             self.faults.closed(stream)
             watcher.close()
 
-    async def converting(self, read: Callable[[], _T]) -> _T:
+    async def converting[T](self, read: Callable[[], T]) -> T:
         """Call a function that decodes the objects of a watch, waiting for the conversions that it needs."""
         return await transport.run(self.store.webhooks, read)
 
@@ -329,7 +327,7 @@ class SimulatedCluster:
         namespaces: frozenset[str],
         clusterwide: bool,
         lookups: Lookups | None = None,
-    ) -> AsyncGenerator[Topology, None]:
+    ) -> AsyncGenerator[Topology]:
         wakeup = Wakeup()
         # Start watching before the first read, so that no change is missed.
         watchers = [
@@ -351,21 +349,21 @@ class SimulatedCluster:
             for watcher in watchers:
                 watcher.close()
 
-    async def _write(
+    async def _write[T](
         self,
         verb: str,
         resource: Resource,
         subresource: str | None,
-        request: Callable[[Endpoint, Any], _T],
+        request: Callable[[Endpoint, Any], T],
         sent: Sent,
         status: Callable[[], int] = lambda: 200,
-    ) -> _T:
+    ) -> T:
         """
         Execute a write request. As in the HTTP client, the body is serialized and Secret data is redacted from errors.
         """
         data = serialize(sent.body, is_apply=verb == "apply")
 
-        def receive(endpoint: Endpoint) -> _T:
+        def receive(endpoint: Endpoint) -> T:
             payloads.check_size(len(data))
             return request(endpoint, payloads.decode(data, is_apply=verb == "apply"))
 
@@ -376,15 +374,15 @@ class SimulatedCluster:
                 redact_error(error, sent.body)
             raise
 
-    async def _send(
+    async def _send[T](
         self,
         verb: str,
         resource: Resource,
         subresource: str | None,
-        request: Callable[[Endpoint], _T],
+        request: Callable[[Endpoint], T],
         sent: Sent,
         status: Callable[[], int] = lambda: 200,
-    ) -> _T:
+    ) -> T:
         """Execute a request in the span that it would have over HTTP. `status` returns the code of its success."""
         path = None
         if _tracing.is_enabled():
@@ -401,22 +399,22 @@ class SimulatedCluster:
             _tracing.note_status(traced, status())
             return response
 
-    async def _request(
+    async def _request[T](
         self,
         verb: str,
         resource: Resource,
         subresource: str | None,
-        request: Callable[[Endpoint], _T],
+        request: Callable[[Endpoint], T],
         *,
         sent: Sent = NOTHING_SENT,
-    ) -> _T:
+    ) -> T:
         """Execute a request, applying any injected fault. `sent` lets a subclass choose a fault for it."""
         fault = self.faults.take(verb, resource.plural, subresource)
         # Always yield to the event loop, as a real request would.
         await asyncio.sleep(fault.delay)
         return await transport.run(self.store.webhooks, lambda: self._execute(fault, resource, request), self.user)
 
-    def _execute(self, fault: Fault, resource: Resource, request: Callable[[Endpoint], _T]) -> _T:
+    def _execute[T](self, fault: Fault, resource: Resource, request: Callable[[Endpoint], T]) -> T:
         """Execute a request, unless the fault that a test injected rejects the request or drops its response."""
         if fault.error is not None:
             raise fault.error

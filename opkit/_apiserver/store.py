@@ -10,7 +10,7 @@ import dataclasses
 import datetime
 import random
 from collections.abc import Callable, Iterable, Iterator
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from opkit._apiserver import errors
 from opkit._apiserver.admission import metadata
@@ -45,13 +45,11 @@ _FIRST_NAMESPACES = ("default", "kube-node-lease", "kube-public", "kube-system")
 
 _POSTS = {"binding": (bind, BINDING), "eviction": (evict, EVICTION), "token": (issue_token, TOKEN_REQUEST)}
 
-T = TypeVar("T")
-
 
 class CrdHook(Protocol):
     """Take over the requests that may create a CRD."""
 
-    def __call__(self, write: Callable[[ClusterStore], T], /) -> T:
+    def __call__[T](self, write: Callable[[ClusterStore], T], /) -> T:
         """Return the result of `write`, which performs the request on the store that it is given."""
 
 
@@ -224,7 +222,9 @@ class ClusterStore:
             endpoint, body, given, lambda context, own: create(context, endpoint, own, namespace, given)
         )
 
-    def _creating(self, endpoint: Endpoint, body: Raw, options: Options, write: Callable[[WriteContext, Raw], T]) -> T:
+    def _creating[T](
+        self, endpoint: Endpoint, body: Raw, options: Options, write: Callable[[WriteContext, Raw], T]
+    ) -> T:
         """Perform a write that may create an object, through `on_new_crd` if that is a CRD."""
         if self.on_new_crd is None or not crds.is_crd(endpoint.kind) or options.dry_run:
             return write(self._context, self._own(body))

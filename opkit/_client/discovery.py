@@ -366,7 +366,7 @@ class Discovery:
         patterns: frozenset[str],
         clusterwide: bool,
         lookups: Lookups | None = None,
-    ) -> AsyncGenerator[Topology, None]:
+    ) -> AsyncGenerator[Topology]:
         """
         Yield the resources and namespaces that the operator can watch: once at the start, and again after each change.
 

@@ -18,10 +18,10 @@ class Watchable(Protocol):
 
     def watch(
         self, scope: WatchScope, *, since: str | None = None, inactivity_timeout: float | None = None
-    ) -> AsyncGenerator[Batch, None]: ...
+    ) -> AsyncGenerator[Batch]: ...
 
 
-async def resumable_watch(cluster: Watchable, scope: WatchScope) -> AsyncGenerator[Batch, None]:
+async def resumable_watch(cluster: Watchable, scope: WatchScope) -> AsyncGenerator[Batch]:
     """
     List objects and then watch them, reconnecting from the last resourceVersion after each disconnect or 429.
 

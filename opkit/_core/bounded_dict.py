@@ -1,16 +1,12 @@
 """Limit the memory of entries that are safe to forget."""
 
 import itertools
-from typing import TypeVar
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 # Finding a dict's first key scans the deleted ones, so a large dict drops one more entry for this many.
 _ENTRIES_PER_EXTRA_DROP = 20_000
 
 
-class BoundedDict(dict[K, V]):
+class BoundedDict[K, V](dict[K, V]):
     """
     Drop the oldest entries when an assignment or `setdefault` exceeds `limit`.
 

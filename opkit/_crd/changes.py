@@ -182,7 +182,7 @@ def _lacks(stored: Any, given: Any) -> bool:
     if isinstance(given, dict) and isinstance(stored, dict):
         return any(_lacks(stored.get(key), one) for key, one in given.items())
     if isinstance(given, list) and isinstance(stored, list):
-        return any(map(_lacks, stored, given))
+        return any(map(_lacks, stored, given, strict=False))
     return stored is None and given is not None
 
 

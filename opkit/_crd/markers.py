@@ -7,11 +7,9 @@ module does not import pydantic.
 
 import dataclasses
 from collections.abc import Callable, Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 from opkit._core.api.names import DOMAIN, KEY
-
-T = TypeVar("T", bound=type)
 
 JsonSchema = dict[str, Any]
 _Handler = Callable[[Any], JsonSchema]
@@ -205,7 +203,7 @@ class CelRule:
 
     keys: Mapping[str, str]
 
-    def __call__(self, cls: T) -> T:
+    def __call__[T: type](self, cls: T) -> T:
         # Decorators apply bottom-up, so prepend to keep the source order.
         setattr(cls, _RULES_OF, (self, *vars(cls).get(_RULES_OF, ())))
         return cls
@@ -264,7 +262,7 @@ def rules_of(cls: type) -> list[dict[str, str]]:
 _NAME_SCHEMA = "__opkit_name_schema__"
 
 
-def metadata_name(*, max_length: int | None = None, pattern: str | None = None) -> Callable[[T], T]:
+def metadata_name[T: type](*, max_length: int | None = None, pattern: str | None = None) -> Callable[[T], T]:
     """
     Restrict the names of an `opkit.Object`'s objects, which may otherwise have 253 characters and dots.
 

@@ -1,5 +1,6 @@
 """Define `Object`, the base class of typed custom resources. Fields such as `spec` are validated on first access."""
 
+import annotationlib
 import contextlib
 import copy
 import datetime
@@ -11,7 +12,6 @@ import sys
 import typing
 from collections.abc import Mapping
 from typing import Any, ClassVar, Protocol, TypeVar
-lazy import annotationlib
 
 from opkit._core.api.body import LEAVES, Body, Meta, Raw, clone, reference, without_nulls
 from opkit._core.api.resource import ResourceSelector
@@ -40,8 +40,6 @@ from opkit._crd.write_back.snapshots import take_snapshot
 from opkit._kubemodel.builtin_resources import BUILTIN_RESOURCES
 from opkit.errors import InvalidObject
 lazy from opkit._crd import kubernetes_models, models
-
-T = TypeVar("T", bound="Object")
 
 _NO_DEFAULT = object()
 
@@ -556,11 +554,7 @@ def _selector_of_class(cls: type) -> ResourceSelector:
 
 def _annotations(cls: type) -> Mapping[str, Any]:
     """Return a class's own public instance annotations, unevaluated."""
-    if sys.version_info >= (3, 14):
-        # Tolerate forward references.
-        found = annotationlib.get_annotations(cls, format=annotationlib.Format.FORWARDREF)
-    else:
-        found = inspect.get_annotations(cls)
+    found = annotationlib.get_annotations(cls, format=annotationlib.Format.FORWARDREF)
     return {name: one for name, one in found.items() if not name.startswith("_") and not _is_class_var(one)}
 
 

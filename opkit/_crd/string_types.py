@@ -5,7 +5,7 @@ import decimal
 import operator
 import re
 from collections.abc import Callable
-from typing import Annotated, Any, TypeAlias
+from typing import Annotated, Any
 
 lazy from pydantic_core import core_schema
 
@@ -46,7 +46,7 @@ class _GoDuration:
         return {"type": "string", "format": "duration"}
 
 
-Duration: TypeAlias = Annotated[datetime.timedelta, _GoDuration()]
+Duration = Annotated[datetime.timedelta, _GoDuration()]
 """
 A `datetime.timedelta` that is written in Go's syntax in manifests, such as `1h30m`.
 

@@ -2,14 +2,11 @@
 
 import functools
 from collections.abc import Callable
-from typing import TypeVar
-
-T = TypeVar("T")
 
 _clearers: list[Callable[[], None]] = []
 
 
-def cached_by_type(function: Callable[..., T]) -> Callable[..., T]:
+def cached_by_type[T](function: Callable[..., T]) -> Callable[..., T]:
     """Cache a function's results. The cache is bounded, because a class keeps its module alive."""
     cached = functools.lru_cache(maxsize=256)(function)
     _clearers.append(cached.cache_clear)

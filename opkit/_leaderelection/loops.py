@@ -8,11 +8,9 @@ election shares the operator's loop.
 import asyncio
 import threading
 from collections.abc import Callable, Coroutine
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from opkit._core.timing.clock import moment
-
-T = TypeVar("T")
 
 # Seconds for the election thread to finish its tasks.
 _JOIN_TIMEOUT = 1.0
@@ -23,7 +21,7 @@ class ElectionHost(Protocol):
     Let the operator schedule work in the event loop that runs the leader election, which may be in another thread.
     """
 
-    def submit(self, coroutine: Coroutine[Any, Any, T]) -> asyncio.Future[T]:
+    def submit[T](self, coroutine: Coroutine[Any, Any, T]) -> asyncio.Future[T]:
         """Run a coroutine in the election's loop. Call this in the operator's loop, which owns the returned future."""
 
     def call(self, function: Callable[..., object], *args: object) -> None:
@@ -44,7 +42,7 @@ class SameLoop:
     def __init__(self) -> None:
         self._loop = asyncio.get_running_loop()
 
-    def submit(self, coroutine: Coroutine[Any, Any, T]) -> asyncio.Future[T]:
+    def submit[T](self, coroutine: Coroutine[Any, Any, T]) -> asyncio.Future[T]:
         return self._loop.create_task(coroutine, name="election")
 
     def call(self, function: Callable[..., object], *args: object) -> None:
@@ -73,7 +71,7 @@ class OwnThread:
         with self._runner:
             self._runner.run(self._closed.wait())
 
-    def submit(self, coroutine: Coroutine[Any, Any, T]) -> asyncio.Future[T]:
+    def submit[T](self, coroutine: Coroutine[Any, Any, T]) -> asyncio.Future[T]:
         return asyncio.wrap_future(asyncio.run_coroutine_threadsafe(coroutine, self._loop))
 
     def call(self, function: Callable[..., object], *args: object) -> None:

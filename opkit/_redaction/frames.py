@@ -12,11 +12,9 @@ import sys
 import traceback
 import types
 from collections.abc import Callable
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from opkit._redaction.inputs import chained
-
-_Function = TypeVar("_Function", bound=Callable[..., Any])
 
 # The packages to which opkit passes bodies.
 _LIBRARIES = sys.stdlib_module_names | {
@@ -40,7 +38,7 @@ def hide_variables(error: BaseException) -> None:
         BaseException.with_traceback(member, without_variables(member.__traceback__))
 
 
-def hides_variables(function: _Function) -> _Function:
+def hides_variables[Function: Callable[..., Any]](function: Function) -> Function:
     """Make a function hide the variables in its exceptions, which a handler may pass directly to an error tracker."""
 
     # A bare `raise` does not add the wrapper's frame again.
@@ -58,7 +56,7 @@ def hides_variables(function: _Function) -> _Function:
             hide_variables(error)
             raise
 
-    return cast(_Function, functools.wraps(function)(call_async if inspect.iscoroutinefunction(function) else call))
+    return cast(Function, functools.wraps(function)(call_async if inspect.iscoroutinefunction(function) else call))
 
 
 def without_variables(original: types.TracebackType | None) -> types.TracebackType | None:

@@ -4,11 +4,9 @@ import contextlib
 import re
 import traceback
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 from opkit._redaction.values import leaves, values_in
-
-_Error = TypeVar("_Error", bound=BaseException)
 
 _MARK = "_opkit_repeated_inputs"
 _QUOTED = re.compile(r"""(?<=['"`])[^'"`\n]+(?=['"`])""")
@@ -28,7 +26,7 @@ def repeated_inputs(*errors: BaseException | None) -> set[str] | None:
     return set().union(*found) if found else None
 
 
-def with_inputs(error: _Error, values: set[str] | None) -> _Error:
+def with_inputs[Error: BaseException](error: Error, values: set[str] | None) -> Error:
     """Record the input values that an error repeats, if it is not chained to the error that has them."""
     vars(error)[_MARK] = values
     return error

@@ -9,7 +9,7 @@ import datetime
 import functools
 import inspect
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
-from typing import Any, ParamSpec, TypeVar
+from typing import Any
 lazy import difflib
 
 from opkit._core.api.selector import AnyLabelSelector
@@ -40,13 +40,6 @@ from opkit._registry.declarations.declarations import (
 from opkit._registry.predicates.expressions import Filter, FilterKind
 from opkit._registry.registry import Registry, default_registry
 lazy from opkit._crd.columns import Column, Scale
-
-T = TypeVar("T", bound=type[Object])
-
-
-P = ParamSpec("P")
-R = TypeVar("R")
-F = TypeVar("F", bound=Callable[..., Any])
 
 Seconds = float | datetime.timedelta
 ResourceNamePart = str | ResourceClass
@@ -94,7 +87,7 @@ _EXAMPLES = {
 }
 
 
-def recording_mistakes(decorator: Callable[P, R]) -> Callable[P, R]:
+def recording_mistakes[**P, R](decorator: Callable[P, R]) -> Callable[P, R]:
     """Wrap a decorator so that an invalid call is recorded as a problem instead of failing the import."""
     # `inspect.signature` would evaluate the annotations, and so import pydantic.
     code = decorator.__code__
@@ -123,7 +116,7 @@ def recording_mistakes(decorator: Callable[P, R]) -> Callable[P, R]:
 
 
 @recording_mistakes
-def reconcile(
+def reconcile[F: Callable[..., Any]](
     *resource: ResourceNamePart | Watch,
     controller: str | None = None,
     label_selector: AnyLabelSelector | None = None,
@@ -201,7 +194,7 @@ def reconcile(
 
 
 @recording_mistakes
-def delete(
+def delete[F: Callable[..., Any]](
     *resource: ResourceNamePart | Watch, controller: str | None = None, registry: Registry | None = None
 ) -> Callable[[F], F]:
     """
@@ -222,7 +215,7 @@ def delete(
 
 
 @recording_mistakes
-def finalizer(
+def finalizer[F: Callable[..., Any]](
     *resource: ResourceNamePart | Watch,
     name: str | None = None,
     when: BodyFilter | None = None,
@@ -254,7 +247,7 @@ def finalizer(
 
 
 @recording_mistakes
-def secondary(
+def secondary[F: Callable[..., Any]](
     *resource: ResourceNamePart | Watch,
     of: ResourceName | Watch | None = None,
     on_add: BodyFilter | None = None,
@@ -286,7 +279,7 @@ def secondary(
 
 
 @recording_mistakes
-def references(
+def references[F: Callable[..., Any]](
     *resource: ResourceNamePart | Watch,
     of: ResourceName | Watch | None = None,
     protect: bool = False,
@@ -331,7 +324,7 @@ def references(
 
 
 @recording_mistakes
-def poll(
+def poll[F: Callable[..., Any]](
     *,
     of: ResourceName | Watch | None = None,
     interval: Seconds | None = None,
@@ -361,7 +354,7 @@ def poll(
 
 
 @recording_mistakes
-def startup(*, registry: Registry | None = None) -> Callable[[F], F]:
+def startup[F: Callable[..., Any]](*, registry: Registry | None = None) -> Callable[[F], F]:
     """
     Register a handler that is called once at startup, before any object is reconciled.
 
@@ -380,7 +373,7 @@ def startup(*, registry: Registry | None = None) -> Callable[[F], F]:
 
 
 @recording_mistakes
-def shutdown(*, registry: Registry | None = None) -> Callable[[F], F]:
+def shutdown[F: Callable[..., Any]](*, registry: Registry | None = None) -> Callable[[F], F]:
     """
     Register a handler that is called once at shutdown, after reconciling has stopped.
 
@@ -396,7 +389,7 @@ def shutdown(*, registry: Registry | None = None) -> Callable[[F], F]:
 
 
 @recording_mistakes
-def login(*, registry: Registry | None = None) -> Callable[[F], F]:
+def login[F: Callable[..., Any]](*, registry: Registry | None = None) -> Callable[[F], F]:
     """
     Register a handler that returns cluster credentials, as in kopf. It replaces the built-in authentication.
 
@@ -419,7 +412,7 @@ def login(*, registry: Registry | None = None) -> Callable[[F], F]:
 
 
 @recording_mistakes
-def probe(*, id: str | None = None, registry: Registry | None = None) -> Callable[[F], F]:
+def probe[F: Callable[..., Any]](*, id: str | None = None, registry: Registry | None = None) -> Callable[[F], F]:
     """
     Register a handler whose result is included in the response of the liveness endpoint.
 
@@ -436,7 +429,7 @@ def probe(*, id: str | None = None, registry: Registry | None = None) -> Callabl
 
 
 @recording_mistakes
-def rbac(
+def rbac[F: Callable[..., Any]](
     *resource: ResourceNamePart,
     verbs: Iterable[str] = (),
     group: str = "",
@@ -477,7 +470,7 @@ def use_defaults(version: str, registry: Registry | None = None) -> None:
     """
 
 
-def event_filter(kind: FilterKind) -> Callable[..., Callable[[F], F]]:
+def event_filter[F: Callable[..., Any]](kind: FilterKind) -> Callable[..., Callable[[F], F]]:
     """
     Build the decorator `opkit.filter.add`, `.update`, `.delete` or `.generic` that registers a filter for a resource.
     """
@@ -491,7 +484,7 @@ def event_filter(kind: FilterKind) -> Callable[..., Callable[[F], F]]:
     return recording_mistakes(declare)
 
 
-def declaring(form: type[Declaration], given: dict[str, Any], **fixed: Any) -> Callable[[F], F]:
+def declaring[F: Callable[..., Any]](form: type[Declaration], given: dict[str, Any], **fixed: Any) -> Callable[[F], F]:
     """
     Return a decorator that adds the decorated function to the registry, as a `Declaration` of the class `form`.
 
@@ -540,7 +533,7 @@ def _unknown_option(decorator: str, name: str, options: list[str]) -> str:
 
 
 @recording_mistakes
-def resource(
+def resource[T: type[Object]](
     *resource: str,
     crd: bool | None = None,
     kind: str | None = None,

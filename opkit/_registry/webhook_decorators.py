@@ -1,17 +1,17 @@
 """Define the public decorators for admission and conversion webhooks."""
 
 from collections.abc import Callable, Iterable
-from typing import Literal
+from typing import Any, Literal
 
 from opkit._core.api.selector import AnyLabelSelector
 from opkit._crd.objects import Object
 from opkit._registry.declarations.declarations import ConvertDeclaration, MutateDeclaration, ValidateDeclaration
-from opkit._registry.decorators import BodyFilter, F, ResourceNamePart, Seconds, declaring, recording_mistakes
+from opkit._registry.decorators import BodyFilter, ResourceNamePart, Seconds, declaring, recording_mistakes
 from opkit._registry.registry import Registry
 
 
 @recording_mistakes
-def validate(
+def validate[F: Callable[..., Any]](
     *resource: ResourceNamePart,
     operations: Iterable[str] = ("create", "update"),
     subresource: str | None = None,
@@ -60,7 +60,7 @@ def validate(
 
 
 @recording_mistakes
-def mutate(
+def mutate[F: Callable[..., Any]](
     *resource: ResourceNamePart,
     operations: Iterable[str] = ("create", "update"),
     subresource: str | None = None,
@@ -98,7 +98,7 @@ def mutate(
 
 
 @recording_mistakes
-def convert(
+def convert[F: Callable[..., Any]](
     *resource: ResourceNamePart,
     from_: str | type[Object] | None = None,
     to: str | type[Object] | None = None,

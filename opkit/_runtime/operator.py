@@ -10,7 +10,7 @@ import dataclasses
 import random
 from collections.abc import AsyncIterator, Callable, Collection, Mapping
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from opkit import _kopf_version as kopf_version
 from opkit import _tracing
@@ -188,9 +188,6 @@ class Connections:
             return
         async with self._opened(settings, retries=()) as cluster:
             yield cluster, cluster.default_namespace
-
-
-T = TypeVar("T")
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -407,7 +404,7 @@ class Operator:
 
         return runtime.in_loop(schedule)
 
-    def in_loop(self, function: Callable[..., T], *args: Any) -> T:
+    def in_loop[T](self, function: Callable[..., T], *args: Any) -> T:
         """Call a function in the operator's event loop from any thread, and block until it returns its result."""
         runtime = self._runtime if self._loop is not None else None
         return function(*args) if runtime is None else runtime.in_loop(function, *args)

@@ -12,7 +12,7 @@ import functools
 import inspect
 import math
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from opkit._core.counters import BackendCounters
 from opkit._core.timing.clock import Clock
@@ -51,7 +51,6 @@ _MAX_FAILURES = 10_000
 # Minimum seconds between warnings about a flapping backend.
 _WARNING_INTERVAL = 60.0
 
-T = TypeVar("T")
 
 Step = Callable[[], Awaitable[None]]
 """A function that performs one iteration of a background loop of the queue client. It may raise `QueueBackendError`."""
@@ -162,7 +161,7 @@ class QueueClient:
         steps: list[Step] = [functools.partial(self._send, sender) for sender in (self.outbox.send, self._ends.send)]
         await asyncio.gather(*map(self._repeat, [*steps, self._maintain] + [self._count] * self._watches))
 
-    async def _when_available(self, call: Callable[[], Awaitable[T]]) -> T:
+    async def _when_available[T](self, call: Callable[[], Awaitable[T]]) -> T:
         while True:
             try:
                 return await call()

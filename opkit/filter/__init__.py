@@ -39,7 +39,7 @@ def is_public(body):
 # would hide a module of the same name.
 
 from collections.abc import Callable
-from typing import Any, TypeVar, overload
+from typing import Any, overload
 
 from opkit._core.api.watch import Watch
 from opkit._crd.objects import is_resource_class
@@ -47,13 +47,11 @@ from opkit._registry.decorators import ResourceNamePart, event_filter
 from opkit._registry.predicates.expressions import Filter, FilterDecision, FilterKind, FunctionFilter
 from opkit._registry.registry import Registry
 
-F = TypeVar("F", bound="Callable[..., Any] | Filter")
-
 __all__ = ["Filter", "FilterDecision", "FilterKind", "add", "delete", "generic", "update"]
 
 
 @overload
-def add(  # type: ignore[overload-overlap]
+def add[F: Callable[..., Any] | Filter](  # type: ignore[overload-overlap]
     *resource: ResourceNamePart | Watch, controller: str | None = None, registry: Registry | None = None
 ) -> Callable[[F], F]: ...
 @overload
@@ -72,7 +70,7 @@ def add(*args: Any, **options: Any) -> Any:
 
 
 @overload
-def update(  # type: ignore[overload-overlap]
+def update[F: Callable[..., Any] | Filter](  # type: ignore[overload-overlap]
     *resource: ResourceNamePart | Watch, controller: str | None = None, registry: Registry | None = None
 ) -> Callable[[F], F]: ...
 @overload
@@ -95,7 +93,7 @@ def update(*args: Any, **options: Any) -> Any:
 
 
 @overload
-def delete(  # type: ignore[overload-overlap]
+def delete[F: Callable[..., Any] | Filter](  # type: ignore[overload-overlap]
     *resource: ResourceNamePart | Watch, controller: str | None = None, registry: Registry | None = None
 ) -> Callable[[F], F]: ...
 @overload
@@ -116,7 +114,7 @@ def delete(*args: Any, **options: Any) -> Any:
 
 
 @overload
-def generic(  # type: ignore[overload-overlap]
+def generic[F: Callable[..., Any] | Filter](  # type: ignore[overload-overlap]
     *resource: ResourceNamePart | Watch, controller: str | None = None, registry: Registry | None = None
 ) -> Callable[[F], F]: ...
 @overload

@@ -1,11 +1,7 @@
 """Let a test declare that a list in its fake records calls, and not resources."""
 
-from typing import TypeVar
 
-T = TypeVar("T")
-
-
-class CallLog(list[T]):
+class CallLog[T](list[T]):
     """
     Record a fake's calls in a list whose repeated items are harmless, as those of a mock are.
 

@@ -10,7 +10,7 @@ import dataclasses
 import datetime
 import functools
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from typing import Any, TypeVar, cast, get_args, overload
+from typing import Any, cast, get_args, overload
 
 from opkit._apiserver.faults import FaultPlan, RequestFailure
 from opkit._apiserver.kinds import crds
@@ -37,9 +37,6 @@ from opkit.testing._hooks import Hooks
 from opkit.testing._manifests import Manifests, read_manifests
 from opkit.testing._recorder import Recorder
 from opkit.testing._references import Handle, NameResolver, Reference, ResourceName, Target, endpoint_of
-
-T = TypeVar("T")
-Model = TypeVar("Model", bound=KubernetesModel)
 
 # The names and references for which a read returns a dict.
 _DictName = str | Sequence[str] | Resource | type[Object]
@@ -69,7 +66,7 @@ class ClusterEdits:
     def _act_as(self, user: Raw, bypasses_webhooks: bool) -> None:
         self._user, self._bypasses_webhooks = user, bypasses_webhooks
 
-    def _request(self, request: Callable[[], T]) -> T:
+    def _request[T](self, request: Callable[[], T]) -> T:
         """Run one of the test's requests on the store, with the webhooks that it needs."""
         dispatcher = self.store.webhooks.dispatcher
         if dispatcher.transport is None:
@@ -298,10 +295,12 @@ class ClusterEdits:
         return self._faults.fail(verb, str(plural), subresource)
 
     @overload
-    def get(self, resource: type[Model], name: str, namespace: str = "default") -> Model: ...
+    def get[Model: KubernetesModel](self, resource: type[Model], name: str, namespace: str = "default") -> Model: ...
 
     @overload
-    def get(self, resource: tuple[type[Model], str] | tuple[type[Model], str, str]) -> Model: ...  # type: ignore[overload-overlap]
+    def get[Model: KubernetesModel](  # type: ignore[overload-overlap]
+        self, resource: tuple[type[Model], str] | tuple[type[Model], str, str]
+    ) -> Model: ...
 
     @overload
     def get(
@@ -328,7 +327,7 @@ class ClusterEdits:
         return self._hooks.on_read(f"body {body.get('kind')} {body.namespace}/{body.name}", body)
 
     @overload
-    def list(self, resource: type[Model], namespace: str | None = None) -> Sequence[Model]: ...
+    def list[Model: KubernetesModel](self, resource: type[Model], namespace: str | None = None) -> Sequence[Model]: ...
 
     @overload
     def list(self, resource: _DictName, namespace: str | None = None) -> Sequence[Body]: ...

@@ -4,7 +4,7 @@ import asyncio
 import builtins
 import contextlib
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from opkit._apiserver.cluster import NOTHING_SENT, Sent, SimulatedCluster
 from opkit._apiserver.faults import Fault
@@ -22,8 +22,6 @@ from opkit.testing._usage import REQUESTS
 lazy from opkit.testing._http import client
 lazy from opkit.testing._http.messages import Response
 lazy from opkit.testing._rbac.authorizer import Authorizer
-
-T = TypeVar("T")
 
 
 class ProcessConnection(SimulatedCluster):
@@ -86,13 +84,11 @@ class ProcessConnection(SimulatedCluster):
         await self.authorize(of_call("list", resource, None, namespace, selected_name(field_selector)))
         return await super().list(resource, namespace, label_selector, field_selector)
 
-    def watch(self, scope: WatchScope, **options: Any) -> AsyncGenerator[Batch, None]:
+    def watch(self, scope: WatchScope, **options: Any) -> AsyncGenerator[Batch]:
         batches = super().watch(scope, **options)
         return batches if self.authorizer is None else self._authorized_watch(scope, batches)
 
-    async def _authorized_watch(
-        self, scope: WatchScope, batches: AsyncGenerator[Batch, None]
-    ) -> AsyncGenerator[Batch, None]:
+    async def _authorized_watch(self, scope: WatchScope, batches: AsyncGenerator[Batch]) -> AsyncGenerator[Batch]:
         name = selected_name(scope.field_selector)
         async with contextlib.aclosing(batches):
             for verb in ("list", "watch"):
@@ -100,7 +96,7 @@ class ProcessConnection(SimulatedCluster):
             async for batch in batches:
                 yield batch
 
-    async def _send(
+    async def _send[T](
         self,
         verb: str,
         resource: Resource,
@@ -130,19 +126,19 @@ class ProcessConnection(SimulatedCluster):
         headers = {"Content-Type": media_type, "User-Agent": user_agent or "opkit"}
         return await client.request(self, method, path, payload, params, headers, total)
 
-    async def discover(self, read: Callable[[], T]) -> T:
+    async def discover[T](self, read: Callable[[], T]) -> T:
         """Send a request that names no resource, and return what `read` returns when it arrives."""
         await asyncio.sleep(0)
         return read()
 
-    def request_now(
+    def request_now[T](
         self, verb: str, resource: Resource, subresource: str | None, request: Callable[[Endpoint], T], *, sent: Sent
     ) -> T:
         """Execute a request for a caller that blocks the event loop, and for which no time can pass."""
         REQUESTS.note(verb, resource, subresource)
         return self._execute_now(self.faults.take(verb, resource.plural, subresource), resource, request)
 
-    def _execute_now(self, fault: Fault, resource: Resource, request: Callable[[Endpoint], T]) -> T:
+    def _execute_now[T](self, fault: Fault, resource: Resource, request: Callable[[Endpoint], T]) -> T:
         exchange = Exchange(self.store.webhooks.dispatcher, lambda: self._execute(fault, resource, request), self.user)
         if not exchange.attempt():
             raise RuntimeError(

@@ -11,7 +11,7 @@ import functools
 import random
 from collections.abc import Callable, Collection, Mapping
 from types import TracebackType
-from typing import Any, Protocol, Self, TypeVar, cast
+from typing import Any, Protocol, Self, cast
 
 from opkit._apiserver.storage.watchers import Selection
 from opkit._apiserver.store import ClusterStore
@@ -21,9 +21,6 @@ from opkit._crd.objects import Object, body_of
 from opkit.errors import NotFound
 from opkit.testing._cluster_state import UID, RandomValues, State, differences, snapshot
 from opkit.testing._references import Handle, Reference, Target, endpoint_of
-
-M = TypeVar("M", bound=Callable[..., Any])
-R = TypeVar("R")
 
 # Steps that only advance time or choose the test's user. A kill after one equals a kill before the next step.
 _TIME = frozenset({"drain", "advance", "settle", "_act_as"})
@@ -40,11 +37,13 @@ class Replayable(Protocol):
 
     def _target(self, ref: Reference) -> Target: ...
 
-    def _perform(self, method: str, call: Callable[[], R], args: tuple[Any, ...], options: Mapping[str, Any]) -> R: ...
+    def _perform[R](
+        self, method: str, call: Callable[[], R], args: tuple[Any, ...], options: Mapping[str, Any]
+    ) -> R: ...
 
     def timeline(self, last: int | None = None) -> str: ...
 
-    def _request(self, request: Callable[[], R]) -> R: ...
+    def _request[R](self, request: Callable[[], R]) -> R: ...
 
     def __enter__(self) -> Self: ...
 
@@ -98,7 +97,7 @@ class History:
         self.steps: list[Step] = []
         self._depth = 0
 
-    def call(
+    def call[R](
         self,
         method: str,
         function: Callable[..., R],
@@ -123,7 +122,7 @@ class History:
         return result
 
 
-def recorded(method: M) -> M:
+def recorded[M: Callable[..., Any]](method: M) -> M:
     """Decorate a `FakeEventInjector` method so that `check_converges` can replay its calls."""
 
     @functools.wraps(method)

@@ -6,14 +6,12 @@ import threading
 from collections.abc import Callable, Coroutine, Sequence
 from pathlib import Path
 from types import TracebackType
-from typing import Any, TypeVar
+from typing import Any
 
 from opkit._apiserver.faults import FaultPlan
 from opkit._apiserver.http.embedded import EmbeddedServer, embedded_server
 from opkit._apiserver.http.manifests import apply, load
 from opkit._apiserver.store import ClusterStore
-
-T = TypeVar("T")
 
 
 class EmbeddedCluster:
@@ -83,7 +81,7 @@ class EmbeddedCluster:
         self._thread.join()
         self._loop.close()
 
-    def call(self, function: Callable[[], T]) -> T:
+    def call[T](self, function: Callable[[], T]) -> T:
         """
         Run a function in the API server's thread and return its result. Only there may `store` and `faults` be used.
         """
@@ -99,5 +97,5 @@ class EmbeddedCluster:
         if bodies:
             self._wait(apply(self.store, bodies))
 
-    def _wait(self, coroutine: Coroutine[Any, Any, T]) -> T:
+    def _wait[T](self, coroutine: Coroutine[Any, Any, T]) -> T:
         return asyncio.run_coroutine_threadsafe(coroutine, self._loop).result()

@@ -2,15 +2,13 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from opkit._registry.plan.parts import Handler
 from opkit._runtime.handlers.invoker import Invoker
 from opkit._runtime.handlers.run import Run, Source
 from opkit.testing._callers import current_handler
 from opkit.testing._virtual_time import VirtualLoop
-
-T = TypeVar("T")
 
 Hosted = Callable[[Callable[[], Awaitable[Any]]], Awaitable[Any]]
 """A function that makes one call of a kopf handler."""
@@ -61,7 +59,7 @@ class _GatedInvoker(Invoker):
         finally:
             current_handler.set(previous)  # a token would be invalid if an abandoned call is garbage-collected
 
-    async def call_hosted(self, name: str, call: Callable[[], Awaitable[T]]) -> T:
+    async def call_hosted[T](self, name: str, call: Callable[[], Awaitable[T]]) -> T:
         # kopf's ID of a field handler is `function/field`.
         if (gate := self._gates.pop(name, None) or self._gates.pop(name.partition("/")[0], None)) is not None:
             await gate.wait()

@@ -8,7 +8,6 @@ exact names, and replaced when the real CRD is created.
 
 import random
 from collections.abc import Callable
-from typing import TypeVar
 
 from opkit._apiserver.http.manifests import ManifestError
 from opkit._apiserver.kinds.builtin_kinds import plain_storage_kinds
@@ -24,8 +23,6 @@ from opkit._registry.plan.resource_names import parameter_names, plural_of, sing
 from opkit.errors import ApiError
 from opkit.testing._crds import crds_of, permissive_crd
 from opkit.testing._moving import cannot_replace, moved_objects
-
-T = TypeVar("T")
 
 _GROUP = "example.com"
 
@@ -83,7 +80,7 @@ class PlaceholderCrds:
             return resource
         return (kind.endpoint(resource.version) or kind.preferred).resource()
 
-    def _replace(self, write: Callable[[ClusterStore], T]) -> T:
+    def _replace[T](self, write: Callable[[ClusterStore], T]) -> T:
         """Create a CRD in place of the placeholders for its resource. If that fails, nothing is changed."""
         store = self._store
         if self._is_guessing or not self._made or (real := _defined_by(write)) is None:

@@ -8,7 +8,7 @@ import functools
 import random
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from types import TracebackType
-from typing import Any, TypeVar
+from typing import Any
 
 from opkit._apiserver.store import ClusterStore
 from opkit._apiserver.webhooks.exchange import Call, Exchange, Outcome
@@ -37,8 +37,6 @@ lazy from opkit.testing._kopf import KopfGlobals
 lazy from opkit.testing._rbac.authorizer import Authorizer
 lazy from opkit.testing._rbac.roles import GeneratedRoles
 lazy from opkit.testing._real_io.loop import RealIOLoop
-
-T = TypeVar("T")
 
 STARTUP_TIMEOUT = 600.0
 """The virtual seconds for which a test's request waits for the startup handlers, if it needs a webhook."""
@@ -138,7 +136,7 @@ class Harness(Records, abc.ABC):
             raise ValueError("the operator has no handlers of @opkit.validate, @opkit.mutate or @opkit.convert")
         return WebhookControls(self._transport, self, self._recorder)
 
-    def _perform(self, method: str, call: Callable[[], T], args: tuple[Any, ...], options: Mapping[str, Any]) -> T:
+    def _perform[T](self, method: str, call: Callable[[], T], args: tuple[Any, ...], options: Mapping[str, Any]) -> T:
         """Make a call of a method that changes the cluster or runs the operator."""
         run = functools.partial(self.history.call, method, call, args, options, self.store)
         if method == "_act_as":  # it only selects the user of later changes

@@ -2,11 +2,9 @@
 
 import dataclasses
 from collections.abc import Callable, Collection, Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 from opkit.testing._interception import Interference, Request
-
-T = TypeVar("T")
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -37,7 +35,7 @@ class Hooks:
     def on_ordering(self, method: str) -> None:
         """Note that the test decides when the operator sees a change, as with `burst()`."""
 
-    def on_read(self, name: str, value: T) -> T:
+    def on_read[T](self, name: str, value: T) -> T:
         """Return what the test gets for a value that it has read, such as the result of `calls()`."""
         return value
 

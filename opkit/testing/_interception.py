@@ -6,7 +6,7 @@ import contextlib
 import contextvars
 import dataclasses
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from opkit._apiserver.cluster import NOTHING_SENT, Sent
 from opkit._apiserver.faults import Fault
@@ -15,8 +15,6 @@ from opkit._core.api.body import Raw, metadata
 from opkit._core.api.resource import Resource
 from opkit.errors import ApiError
 from opkit.testing._connection import ProcessConnection
-
-T = TypeVar("T")
 
 is_plain_list = contextvars.ContextVar("opkit_plain_list", default=False)
 """A flag that is true during a list that does not start a watch, and so is never behind."""
@@ -101,7 +99,7 @@ class InterceptedConnection(ProcessConnection):
             return await super()._request(verb, resource, subresource, disturbed, sent=sent)
         return await asyncio.get_running_loop().create_future()
 
-    def request_now(
+    def request_now[T](
         self, verb: str, resource: Resource, subresource: str | None, request: Callable[[Endpoint], T], *, sent: Sent
     ) -> T:
         disturbed = self._disturbed(Request(verb, resource, subresource, sent), request)
@@ -110,7 +108,7 @@ class InterceptedConnection(ProcessConnection):
         except _Killed:
             raise asyncio.CancelledError from None  # the caller blocks the event loop, so it can't be left waiting
 
-    def _disturbed(self, request: Request, execute: Callable[[Endpoint], T]) -> Callable[[Endpoint], T]:
+    def _disturbed[T](self, request: Request, execute: Callable[[Endpoint], T]) -> Callable[[Endpoint], T]:
         interference = self._on_request(request)
         if interference is None:
             return execute

@@ -8,13 +8,11 @@ import sys
 import threading
 from collections.abc import Callable, Coroutine
 from types import FrameType
-from typing import Any, TypeVar
+from typing import Any
 
 from opkit._runtime.handlers.stacks import frames_of_thread
 from opkit.testing._callers import user_line, waiting_frame
 from opkit.testing._debugger import is_debugging
-
-T = TypeVar("T")
 
 THREAD_NAME = "opkit-handler"
 
@@ -140,7 +138,7 @@ class Job:
         self.is_running = False
         self._parked.release()
 
-    def wait(self, coroutine: Coroutine[Any, Any, T]) -> T:
+    def wait[T](self, coroutine: Coroutine[Any, Any, T]) -> T:
         """From the job's thread, run a coroutine in the event loop and wait for its result."""
         answer: concurrent.futures.Future[T] = concurrent.futures.Future()
         context = contextvars.copy_context()
@@ -188,7 +186,7 @@ class Job:
         self._end_turn()
 
 
-def call_into(result: concurrent.futures.Future[T], function: Callable[..., T], args: tuple[Any, ...]) -> None:
+def call_into[T](result: concurrent.futures.Future[T], function: Callable[..., T], args: tuple[Any, ...]) -> None:
     """Call a function unless `result` is cancelled, and store the outcome there."""
     if result.set_running_or_notify_cancel():
         try:

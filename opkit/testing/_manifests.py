@@ -4,7 +4,7 @@ import contextlib
 import os
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any, TypeAlias, cast
+from typing import Any, cast
 
 from opkit._apiserver.writes import payloads
 from opkit._core.api.body import Raw, serialize
@@ -14,7 +14,7 @@ from opkit._files.crd_files import only_crds
 from opkit._files.reader import FileError
 lazy from opkit._apiserver.http.manifests import ManifestError, files_in, load
 
-Manifests: TypeAlias = "str | os.PathLike[str] | Mapping[str, Any] | LibraryObject | Object | Sequence[Manifests]"
+type Manifests = str | os.PathLike[str] | Mapping[str, Any] | LibraryObject | Object | Sequence[Manifests]
 
 
 def read_manifests(sources: Iterable[Manifests]) -> list[Raw]:

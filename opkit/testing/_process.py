@@ -7,7 +7,7 @@ import copy
 import datetime
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from opkit._apiserver.webhooks import exchange
 from opkit._core.config.settings import Settings
@@ -38,8 +38,6 @@ lazy from opkit._runtime.kopf.host import KopfHost
 lazy from opkit._runtime.kopf.tasks import adopting
 lazy from opkit.testing._libraries.injected import simulated_client
 lazy from opkit.testing._webhook_checks import respond
-
-T = TypeVar("T")
 
 # Virtual seconds that a stopping operator gets beyond its handlers' grace period.
 _STOPPING = 60.0
@@ -240,7 +238,7 @@ class Process:
         for observer in self._observers:
             observer.on_write(write)
 
-    async def _call_hosted(self, call: Callable[[], Awaitable[T]]) -> T:
+    async def _call_hosted[T](self, call: Callable[[], Awaitable[T]]) -> T:
         if self.cluster.is_cut:
             raise asyncio.CancelledError  # a killed process calls no cleanup handlers
         # An unchanged kopf handler has no other way to wait.
@@ -259,7 +257,7 @@ class Process:
         if settings.admission.server is not None:
             settings.admission.server = _no_webhook_server
 
-    def wait(self, coroutine: Coroutine[Any, Any, T]) -> T:
+    def wait[T](self, coroutine: Coroutine[Any, Any, T]) -> T:
         """
         From a handler's thread, run a coroutine in the event loop and wait for its result.
 

@@ -17,15 +17,13 @@ import heapq
 import itertools
 import random
 import threading
-from collections.abc import Callable, Coroutine, Generator, Iterable, Iterator
-from typing import Any, TypeVar
+from collections.abc import Callable, Coroutine, Iterable, Iterator
+from typing import Any
 
 from opkit.errors import OpkitError
 from opkit.testing._callers import calling_line
 from opkit.testing._forgotten_tasks import HandlerTasks
 from opkit.testing._jobs import Job, Workers, call_into, current_job, in_handler_thread
-
-T = TypeVar("T")
 
 # Real seconds that a thread may run, or a handler may wait for I/O, unless the test sets `real_timeout`.
 THREAD_TIMEOUT = 30.0
@@ -149,7 +147,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
         """Return whether a library is known to have started a task, such as the worker of a connection pool."""
         return False
 
-    def create_task(self, coro: Coroutine[Any, Any, T] | Generator[Any, None, T], **options: Any) -> asyncio.Task[T]:
+    def create_task[T](self, coro: Coroutine[Any, Any, T], **options: Any) -> asyncio.Task[T]:
         task = super().create_task(coro, **options)
         self.handler_tasks.add(task)
         return task
@@ -178,7 +176,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
         self._interruptions.append(callback)
         self.stop()
 
-    def run_in_executor(  # type: ignore[override]  # a plain Future, as the base class returns too
+    def run_in_executor[T](  # type: ignore[override]  # a plain Future, as the base class returns too
         self, executor: Any, func: Callable[..., T], *args: Any
     ) -> asyncio.Future[T]:
         return self._start_soon(Job(self, func, args, self._workers.begin, self._wait_for_turn))
@@ -209,7 +207,9 @@ class VirtualLoop(asyncio.BaseEventLoop):
             self.fail(error)
         self.timeout = error
 
-    def submit_to_thread(self, executor: Any, function: Callable[..., T], *args: Any) -> concurrent.futures.Future[T]:
+    def submit_to_thread[T](
+        self, executor: Any, function: Callable[..., T], *args: Any
+    ) -> concurrent.futures.Future[T]:
         """Run a function as `executor.submit` does, but in a thread that takes turns with this loop."""
         result: concurrent.futures.Future[T] = concurrent.futures.Future()
         call = (result, function, args)
@@ -221,7 +221,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
         _abandoned.update(asyncio.all_tasks(self))
         super().close()
 
-    def wait_from_thread(self, coroutine: Coroutine[Any, Any, T]) -> T:
+    def wait_from_thread[T](self, coroutine: Coroutine[Any, Any, T]) -> T:
         """From a synchronous handler's thread, run a coroutine in this event loop and wait for its result."""
         job = current_job()
         if job is None:

@@ -23,7 +23,7 @@ Provide opkit's pytest fixtures and options. Everything else is imported only wh
 import contextlib
 from collections.abc import Callable, Generator, Iterator
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
@@ -33,7 +33,6 @@ from opkit import testing
 # So the functions import what they use, and the annotations are quoted.
 # ruff: noqa: UP037
 
-T = TypeVar("T")
 
 # The number of timeline entries shown when a test fails.
 _LAST = 100
@@ -250,7 +249,7 @@ def replicas(request: pytest.FixtureRequest) -> "Iterator[Callable[..., testing.
 
 
 @contextlib.contextmanager
-def _factory(request: pytest.FixtureRequest, kind: Callable[..., T]) -> Iterator[Callable[..., T]]:
+def _factory[T](request: pytest.FixtureRequest, kind: Callable[..., T]) -> Iterator[Callable[..., T]]:
     """Yield a factory of `kind` objects that uses the test's directory and random seed, and the ini options."""
     from opkit.testing._load_once import module_names
     from opkit.testing._sources import HandlerModules, locate, reject_further_handlers

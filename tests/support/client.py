@@ -1,7 +1,5 @@
 """Provide a low-level API server client that sends arbitrary bodies and reads watches line by line."""
 
-from __future__ import annotations
-
 import http.client
 import itertools
 import json

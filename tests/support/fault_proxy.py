@@ -9,8 +9,6 @@ Provide a TCP proxy that simulates a network partition in either direction.
 As in the kernel, a clean close follows the data sent before it, and a reset discards undelivered data.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

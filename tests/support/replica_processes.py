@@ -4,8 +4,6 @@ Run operator replicas as processes against any API server, and record their hand
 `Promises` holds shared tests; a subclass must have a `site` fixture.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

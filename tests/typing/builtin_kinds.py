@@ -1,7 +1,5 @@
 """Check the types of reads that name a resource by a model class of `kubernetes`."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import assert_type
 

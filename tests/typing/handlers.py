@@ -1,7 +1,5 @@
 """Check that ordinary handlers and their tests need no cast, and that common mistakes are type errors."""
 
-from __future__ import annotations
-
 import dataclasses
 import datetime
 import logging

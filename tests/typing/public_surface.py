@@ -4,8 +4,6 @@ Check the types that users' type checkers see. This file is checked by mypy and 
 An expected error has a comment with its code for each checker, which reports the comment if the error disappears.
 """
 
-from __future__ import annotations
-
 from typing import assert_type
 
 import opkit

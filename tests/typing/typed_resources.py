@@ -1,7 +1,5 @@
 """Check the types of typed resources. This file is checked by mypy and pyright, and never run."""
 
-from __future__ import annotations
-
 from typing import assert_type
 
 from kubernetes.client import V1ConfigMap

@@ -177,7 +177,7 @@ def address(value: str) -> Problems:
         yield "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)"
     elif parsed.version == 4 and value != str(parsed):
         yield "must not have leading 0s"
-    elif parsed.version == 6 and parsed.ipv4_mapped:
+    elif isinstance(parsed, ipaddress.IPv6Address) and parsed.ipv4_mapped:
         yield "must not be an IPv4-mapped IPv6 address"
 
 
@@ -202,7 +202,7 @@ def network(value: str) -> Problems:
         yield "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)"
     elif parsed.version == 4 and value != str(parsed):
         yield "must not have leading 0s in IP or prefix length"
-    elif parsed.version == 6 and parsed.ipv4_mapped:
+    elif isinstance(parsed, ipaddress.IPv6Address) and parsed.ipv4_mapped:
         yield "must not have an IPv4-mapped IPv6 address"
     elif parsed.ip != parsed.network.network_address:
         yield "must not have bits set beyond the prefix length"

@@ -7,13 +7,11 @@ import dataclasses
 import threading
 from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from opkit._apiserver.http.embedded import EmbeddedServer
 from opkit._apiserver.store import ClusterStore
 from opkit._core.api.body import Raw
-
-T = TypeVar("T")
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -31,7 +29,7 @@ class ServerThread:
     def deferred(self) -> Sequence[Raw]:
         return self._running.deferred
 
-    async def call(self, function: Callable[[ClusterStore], T]) -> T:
+    async def call[T](self, function: Callable[[ClusterStore], T]) -> T:
         """Call a function with the store in the server's thread, the only one that may use it."""
 
         async def call(store: ClusterStore) -> T:
@@ -39,7 +37,7 @@ class ServerThread:
 
         return await self.run(call)
 
-    async def run(self, function: Callable[[ClusterStore], Coroutine[Any, Any, T]]) -> T:
+    async def run[T](self, function: Callable[[ClusterStore], Coroutine[Any, Any, T]]) -> T:
         """Run a coroutine function with the store in the server's event loop."""
         running = asyncio.run_coroutine_threadsafe(function(self._running.server.store), self._loop)
         return await asyncio.wrap_future(running)

@@ -278,7 +278,7 @@ def _have_same_types(one: Any, other: Any) -> bool:
     if isinstance(one, dict):
         return all(_have_same_types(item, other[key]) for key, item in one.items())
     if isinstance(one, list):
-        return all(map(_have_same_types, one, other))
+        return all(map(_have_same_types, one, other, strict=False))
     return isinstance(one, str) or one.__class__ is other.__class__
 
 

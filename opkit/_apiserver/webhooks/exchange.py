@@ -13,11 +13,9 @@ import functools
 import itertools
 import uuid
 from collections.abc import Callable, Hashable, Iterator, Sequence
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Protocol
 
 from opkit._core.api.body import Raw
-
-T = TypeVar("T")
 
 ADMIN: Raw = {"username": "admin", "uid": "admin", "groups": ["system:masters", "system:authenticated"]}
 """The `userInfo` of requests that name no other user."""
@@ -78,7 +76,7 @@ class Dispatcher:
         """Return a UID for a review, without using the random source that object UIDs come from."""
         return str(uuid.UUID(int=next(self._numbers), version=4))
 
-    def once(self, key: Hashable, function: Callable[[], T]) -> T:
+    def once[T](self, key: Hashable, function: Callable[[], T]) -> T:
         """Call a function, or return its result from an earlier attempt of the current request."""
         if self.current is None:
             return function()
@@ -109,7 +107,7 @@ class Dispatcher:
             exchange.skips_admission = before
 
 
-class Exchange(Generic[T]):
+class Exchange[T]:
     """
     Run one API request, given as a function, until it no longer waits for a webhook.
 

@@ -3,13 +3,10 @@
 import asyncio
 import functools
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 from opkit._apiserver.webhooks.exchange import ADMIN, TIMED_OUT, Call, Exchange, Outcome
 from opkit._apiserver.webhooks.registered import Webhooks
 from opkit._core.api.body import Raw
-
-T = TypeVar("T")
 
 Respond = Callable[[str, Raw, float], Awaitable[Raw]]
 """A function that takes a webhook's URL path, a review and a timeout in seconds, and returns the response."""
@@ -48,7 +45,7 @@ class _LoopTransport:
         self._loop.call_later(seconds, callback)
 
 
-async def run(
+async def run[T](
     webhooks: Webhooks, request: Callable[[], T], user: Raw = ADMIN, warn: Callable[[str], None] | None = None
 ) -> T:
     """Run a request on a store, waiting for the webhooks that it needs. `warn` receives their warnings."""

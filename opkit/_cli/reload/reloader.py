@@ -11,7 +11,7 @@ import socket
 import time
 from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
 from pathlib import Path
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from opkit._cli.child_process import ChildProcess
 from opkit._cli.reload.changes import FileWatcher
@@ -20,9 +20,6 @@ from opkit._cli.reload.worker import VARIABLE
 from opkit._core.api.body import Raw
 from opkit._registry.plan.printing import short_path
 from opkit.errors import OpkitError
-
-A = TypeVar("A")
-B = TypeVar("B")
 
 # Seconds that running handlers get to finish once a new version is ready.
 _GRACE = 5.0
@@ -226,7 +223,9 @@ class Reloader:
         return await watched.change()
 
 
-async def _first_completed(one: Coroutine[Any, Any, A], other: Coroutine[Any, Any, B]) -> tuple[A | None, B | None]:
+async def _first_completed[A, B](
+    one: Coroutine[Any, Any, A], other: Coroutine[Any, Any, B]
+) -> tuple[A | None, B | None]:
     """Wait until one of two coroutines finishes, and cancel the other. Return both results, `None` if cancelled."""
     tasks = asyncio.ensure_future(one), asyncio.ensure_future(other)
     try:

@@ -11,7 +11,6 @@ import os
 import threading
 import time
 from collections.abc import Callable, Sequence
-from typing import Generic, TypeVar
 
 from opkit._core.timing.clock import time_of_day
 from opkit._logging import get_logger
@@ -19,7 +18,6 @@ from opkit.errors import CredentialsError
 
 logger = get_logger("opkit.cluster")
 
-T = TypeVar("T")
 
 # Seconds after which files are reread regardless, because some file systems have no reliable modification time.
 _MAX_AGE = 60.0
@@ -35,7 +33,7 @@ _Signature = tuple[tuple[int, int, int] | None, ...]
 
 
 @dataclasses.dataclass(frozen=True, slots=True, repr=False)
-class LoadedCredentials(Generic[T]):
+class LoadedCredentials[T]:
     """
     Hold loaded credentials with their source files, their expiry, and whether reloading them is cheap.
 
@@ -54,7 +52,7 @@ class LoadedCredentials(Generic[T]):
         return (*self.files, *self.slow_files)
 
 
-class CredentialCache(Generic[T]):
+class CredentialCache[T]:
     """Cache the latest credentials. Unchanged credentials stay the same object, so callers can compare with `is`."""
 
     def __init__(

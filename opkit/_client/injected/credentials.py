@@ -9,13 +9,11 @@ import os
 import tempfile
 import threading
 from collections.abc import Callable
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from opkit._client.auth.connection_info import ConnectionInfo
 from opkit._client.transport.fence import Fence, is_write
 from opkit._client.transport.server_warnings import ServerWarnings
-
-T = TypeVar("T")
 
 
 class CredentialSource(Protocol):
@@ -85,7 +83,7 @@ class ClientCredentials:
         return response
 
 
-async def in_daemon_thread(function: Callable[..., T], *arguments: Any) -> T:
+async def in_daemon_thread[T](function: Callable[..., T], *arguments: Any) -> T:
     """Call a function in a new thread, which neither waits behind busy handlers nor delays the process's exit."""
     result: concurrent.futures.Future[T] = concurrent.futures.Future()
     result.set_running_or_notify_cancel()

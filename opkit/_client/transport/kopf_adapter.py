@@ -60,7 +60,7 @@ async def list_page(send: Send, path: str, params: Mapping[str, str]) -> Respons
     return session.response.inner
 
 
-async def watch(send: Send, scope: WatchScope, since: str | None, server_timeout: float) -> AsyncGenerator[Batch, None]:
+async def watch(send: Send, scope: WatchScope, since: str | None, server_timeout: float) -> AsyncGenerator[Batch]:
     """
     Run one watch request through kopf. Yield an empty batch once the server accepts it, and then batches of events.
 
@@ -85,7 +85,7 @@ async def watch(send: Send, scope: WatchScope, since: str | None, server_timeout
             session.response.inner.close()
 
 
-async def _batches(session: WatchSession, events: AsyncGenerator[Any, None]) -> AsyncGenerator[Batch, None]:
+async def _batches(session: WatchSession, events: AsyncGenerator[Any]) -> AsyncGenerator[Batch]:
     """Collect kopf's watch events into batches, each holding the events that arrived in one chunk of the response."""
     batch: list[WatchEvent] = []
     try:
@@ -117,7 +117,7 @@ async def _batches(session: WatchSession, events: AsyncGenerator[Any, None]) -> 
         await events.aclose()
 
 
-def _watch_objs(scope: WatchScope, since: str | None, server_timeout: float) -> AsyncGenerator[Any, None]:
+def _watch_objs(scope: WatchScope, since: str | None, server_timeout: float) -> AsyncGenerator[Any]:
     """Call kopf's `watch_objs` with the resource, namespace and selectors of a `WatchScope`."""
     resource = scope.resource
     key = (resource.group, resource.version, resource.plural)
@@ -138,7 +138,7 @@ def _watch_objs(scope: WatchScope, since: str | None, server_timeout: float) -> 
         since=since,
         operator_pause_waiter=asyncio.get_running_loop().create_future(),  # never set: opkit cancels the task instead
     )
-    return cast(AsyncGenerator[Any, None], events)
+    return cast(AsyncGenerator[Any], events)
 
 
 async def authenticate(registry: kopf.OperatorRegistry | None, settings: kopf.OperatorSettings | None) -> list[Any]:
@@ -337,8 +337,8 @@ class Hooks(Protocol):
         """Return the function that is to handle each watch event."""
 
     def wrap_watch(
-        self, events: AsyncGenerator[Any, None], resource: kopf.Resource, namespace: str | None
-    ) -> AsyncGenerator[Any, None]:
+        self, events: AsyncGenerator[Any], resource: kopf.Resource, namespace: str | None
+    ) -> AsyncGenerator[Any]:
         """Return the events that kopf is to queue instead of those of one list and its watch."""
 
     def recording(self, attempt: Attempt) -> contextlib.AbstractContextManager[None]:

@@ -66,7 +66,7 @@ class _Response(contextlib.nullcontext[None]):
     def content(self) -> Self:
         return self
 
-    async def iter_chunked(self, _size: int) -> AsyncGenerator[bytes, None]:
+    async def iter_chunked(self, _size: int) -> AsyncGenerator[bytes]:
         """
         Yield the complete, non-blank lines of a watch response.
 

@@ -304,7 +304,7 @@ class ClusterApi(Protocol):
         since: str | None = None,
         cached: bool = False,
         inactivity_timeout: float | None = None,
-    ) -> AsyncGenerator[Batch, None]:
+    ) -> AsyncGenerator[Batch]:
         """
         List and then watch the objects in `scope`, without reconnecting.
 
@@ -324,5 +324,5 @@ class ClusterApi(Protocol):
         namespaces: frozenset[str],
         clusterwide: bool,
         lookups: Lookups | None = None,
-    ) -> AsyncGenerator[Topology, None]:
+    ) -> AsyncGenerator[Topology]:
         """Yield the available resources and matching namespaces, initially and after each change. Never ends."""

@@ -43,7 +43,7 @@ def _restored(snapshot: Snapshot, now: Any) -> Any:
         return merge.whole(snapshot, now, merge.origin_of(snapshot) or next(origins, None))
     if isinstance(now, dict):
         return {key: _restored(field, now[key]) for key, field in snapshot.fields(now).items()}
-    return list(map(_restored, snapshot.items(now), now)) if isinstance(now, list) else now
+    return list(map(_restored, snapshot.items(now), now, strict=False)) if isinstance(now, list) else now
 
 
 def without_defaults(model: Any, patch: Any) -> Any:

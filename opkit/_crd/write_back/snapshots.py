@@ -32,7 +32,7 @@ class Snapshot(NamedTuple):
     def items(self, dumped: list[Any]) -> list[Snapshot]:
         """Return the snapshot of each item in the value's JSON. They are empty if a serializer may have moved items."""
         items = list(map(_as_snapshot, self.children)) if isinstance(self.children, list) else []
-        is_aligned = len(items) == len(dumped) and (len(items) == 1 or all(map(_fits, items, dumped)))
+        is_aligned = len(items) == len(dumped) and (len(items) == 1 or all(map(_fits, items, dumped, strict=True)))
         return items if is_aligned else [Snapshot()] * len(dumped)
 
 

@@ -74,7 +74,7 @@ class EventStreams:
             self._open -= 1
         return response
 
-    async def _overviews(self) -> AsyncGenerator[_Event | None, None]:
+    async def _overviews(self) -> AsyncGenerator[_Event | None]:
         before = None
         while True:
             try:
@@ -86,7 +86,7 @@ class EventStreams:
             yield ("overview", now) if stable != before else None
             before = stable
 
-    async def _decisions(self, resource: str, namespace: str, name: str) -> AsyncGenerator[_Event | None, None]:
+    async def _decisions(self, resource: str, namespace: str, name: str) -> AsyncGenerator[_Event | None]:
         before: list[Any] = []
         while True:
             new, found = [], {}

@@ -22,7 +22,7 @@ lazy from opkit._runtime.operator import Operator
 logger = get_logger("opkit.http")
 
 
-Load = Callable[[], "RouteGroup"]
+type Load = Callable[[], RouteGroup]
 """A function that imports the HTTP server code and returns the routes to serve. It is called in a thread."""
 
 

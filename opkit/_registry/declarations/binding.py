@@ -1,11 +1,10 @@
 """Read a handler's parameters, and find those that `functools.partial` has bound, which opkit must not fill."""
 
+import annotationlib
 import functools
 import inspect
-import sys
 from collections.abc import Callable
 from typing import Any
-lazy import annotationlib
 
 
 def bound_names(function: Any) -> frozenset[str]:
@@ -50,11 +49,7 @@ def _with_call_method(function: Callable[..., Any]) -> Callable[..., Any]:
 
 def parameters_of(function: Callable[..., Any]) -> list[inspect.Parameter] | None:
     """Return the parameters of a function, or `None` if it has no readable signature."""
-    options: dict[str, Any] = {}
-    if sys.version_info >= (3, 14):
-        # Tolerate annotations whose names are imported only for type checkers.
-        options["annotation_format"] = annotationlib.Format.FORWARDREF
     try:
-        return list(inspect.signature(function, **options).parameters.values())
+        return list(inspect.signature(function, annotation_format=annotationlib.Format.FORWARDREF).parameters.values())
     except TypeError, ValueError:
         return None

@@ -95,7 +95,7 @@ def _run_file(file: Path, load: Load, sources: Sequence[Path | str]) -> str:
     with load.searching(folder), as_load_error(str(file)):
         name = _free_name(stem, load, is_reserved=not is_package and shadows_imported_package(file, sources))
         loader = load.loader_for(name, str(file)) or SourceFileLoader(name, str(file))
-        spec = importlib.util.spec_from_file_location(name, file, loader=loader)
+        spec = importlib.util.spec_from_file_location(name, file, loader=loader)  # type: ignore[arg-type]
         assert spec is not None  # `None` only without a loader
         # Register the module as an import would, so that tests can patch it by name.
         sys.modules[name] = module = importlib.util.module_from_spec(spec)

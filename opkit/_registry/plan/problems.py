@@ -1,13 +1,9 @@
 """Collect compile problems, so that the user sees all of them at once."""
 
 from collections.abc import Callable, Iterator
-from typing import ParamSpec, TypeVar
 
 from opkit._registry.declarations.declarations import SourceLocation
 from opkit.errors import Problem
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 
 class Problems:
@@ -20,7 +16,9 @@ class Problems:
         # A filter or name that is used twice is checked twice, but should be reported once.
         self._found[Problem(place.file, place.line, message)] = None
 
-    def attempt(self, place: SourceLocation, check: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T | None:
+    def attempt[**P, T](
+        self, place: SourceLocation, check: Callable[P, T], *args: P.args, **kwargs: P.kwargs
+    ) -> T | None:
         """
         Return the result of `check`. If it raises `TypeError` or `ValueError`, record a problem and return `None`.
         """

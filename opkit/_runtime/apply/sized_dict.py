@@ -1,13 +1,9 @@
 """Keep results that can be computed again, up to a total size."""
 
 import collections
-from typing import TypeVar
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 
-class SizedDict(dict[K, V]):
+class SizedDict[K, V](dict[K, V]):
     """Drop the oldest entries when the sizes of all exceed a limit. The newest always stays."""
 
     def __init__(self, limit: int) -> None:

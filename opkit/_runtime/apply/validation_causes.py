@@ -101,7 +101,7 @@ def _contains(stored: Any, wanted: Any) -> bool:
     if isinstance(stored, dict) and isinstance(wanted, dict):
         return all(_contains(stored.get(name), value) for name, value in wanted.items())
     if isinstance(stored, list) and isinstance(wanted, list):
-        return len(stored) == len(wanted) and all(map(_contains, stored, wanted))
+        return len(stored) == len(wanted) and all(map(_contains, stored, wanted, strict=True))
     return bool(stored == wanted)
 
 

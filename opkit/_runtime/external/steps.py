@@ -6,7 +6,7 @@ that the user's functions run in that thread and the API requests in the event l
 """
 
 from collections.abc import Callable, Coroutine, Sequence
-from typing import Any, NoReturn, Protocol, TypeVar
+from typing import Any, NoReturn, Protocol
 
 from opkit._core.api.body import Raw, is_deleting
 from opkit._core.api.external_records import digest_of, is_set, stored_id, token_of
@@ -32,13 +32,11 @@ from opkit._runtime.external.reports import Reports
 from opkit._runtime.writer.own_writes import as_known
 from opkit.errors import NotCreated, OpkitError, PermanentError, Throttled
 
-T = TypeVar("T")
-
 Function = Callable[[str], Any]
 
 
 class _Runner(Protocol):
-    async def step(self, coroutine: Coroutine[Any, Any, T]) -> T:
+    async def step[T](self, coroutine: Coroutine[Any, Any, T]) -> T:
         """Run one of opkit's steps in the event loop."""
 
     async def call(self, function: Function, token: str) -> Any:
@@ -221,7 +219,7 @@ class Steps:
         found = None if self._find_function is None else await self._call(self._find_function, token)
         return as_id(found) if is_set(found) else None
 
-    async def _in_loop(self, function: Callable[..., T], *arguments: Any) -> T:
+    async def _in_loop[T](self, function: Callable[..., T], *arguments: Any) -> T:
         async def call() -> T:
             return function(*arguments)
 

@@ -7,15 +7,13 @@ Whether a well-formed value is acceptable is left to the API server.
 import contextlib
 import enum
 from collections.abc import Callable, Collection, Hashable, Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 from opkit._core.api.body import Raw
 from opkit._core.api.selector import FieldSelector, LabelSelector, enum_value, is_selector_model
 from opkit._core.safe_text import safe_repr
 from opkit._crd.objects import body_of
 from opkit.errors import ApiError
-
-T = TypeVar("T")
 
 
 class BadArgument(ApiError, ValueError):
@@ -25,7 +23,7 @@ class BadArgument(ApiError, ValueError):
     reason = "BadRequest"
 
 
-def choice(value: T, choices: tuple[T, ...], what: str) -> T:
+def choice[T](value: T, choices: tuple[T, ...], what: str) -> T:
     """Return the choice that equals a value. Raises `ValueError`."""
     if value not in choices:
         raise ValueError(f"{what} must be one of {', '.join(map(str, choices))}, not {safe_repr(value)}")

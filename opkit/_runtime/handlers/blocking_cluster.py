@@ -4,20 +4,19 @@ import asyncio
 import builtins
 import datetime
 from collections.abc import Coroutine, Iterable, Mapping, Sequence
-from typing import Any, Literal, TypeVar, cast, overload
+from typing import Any, Literal, cast, overload
 
 from opkit._core.api.body import Body
 from opkit._core.api.children import CreateOnly, Recreated, Retained
 from opkit._core.api.protocol import PatchType, Propagation
 from opkit._core.api.selector import AnyLabelSelector
-from opkit._crd.objects import ResourceClass
+from opkit._crd.library_objects import KubernetesModel
+from opkit._crd.objects import Object, ResourceClass
 from opkit._redaction.frames import hides_variables
 from opkit._runtime.children.listed import as_list
-from opkit._runtime.handlers.cluster import LOG_LIMIT, AnyBody, AnyResource, Cluster, Manifest, ResourceName, Typed
+from opkit._runtime.handlers.cluster import LOG_LIMIT, AnyBody, AnyResource, Cluster, Manifest, ResourceName
 from opkit._runtime.handlers.copying import share_with_copies
 from opkit._runtime.handlers.invoker import in_loop_thread, wait_for
-
-T = TypeVar("T")
 
 
 class BlockingCluster:
@@ -41,7 +40,7 @@ class BlockingCluster:
         self._access = access
         self._loop = loop
 
-    def _wait(self, coroutine: Coroutine[Any, Any, T]) -> T:
+    def _wait[T](self, coroutine: Coroutine[Any, Any, T]) -> T:
         if in_loop_thread(self._loop):
             if self._access._calls.may_await:
                 return cast(T, coroutine)
@@ -53,7 +52,7 @@ class BlockingCluster:
         return wait_for(coroutine, self._loop)
 
     @overload
-    def get(
+    def get[Typed: Object | KubernetesModel](
         self,
         resource: type[Typed],
         name: str,
@@ -64,7 +63,7 @@ class BlockingCluster:
     ) -> Typed: ...
 
     @overload
-    def get(
+    def get[Typed: Object | KubernetesModel](
         self,
         resource: type[Typed],
         name: str,
@@ -150,7 +149,7 @@ class BlockingCluster:
         )
 
     @overload
-    def list(
+    def list[Typed: Object | KubernetesModel](
         self,
         resource: type[Typed],
         namespace: str | None = None,

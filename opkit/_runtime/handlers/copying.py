@@ -1,10 +1,6 @@
 """Let a handler copy a value that holds one of its tools, such as `cluster` or `logger`."""
 
-from typing import TypeVar
 
-T = TypeVar("T")
-
-
-def share_with_copies(tool: T, _memo: object) -> T:
+def share_with_copies[T](tool: T, _memo: object) -> T:
     """Serve as the `__deepcopy__` of a class that leads to the running operator, which can't be copied."""
     return tool

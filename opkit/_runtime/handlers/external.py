@@ -4,7 +4,7 @@ import asyncio
 import datetime
 import inspect
 from collections.abc import Awaitable, Callable, Coroutine
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from opkit._core.api.external_records import GRACE
 from opkit._core.reconcile.results import seconds
@@ -15,15 +15,13 @@ from opkit._runtime.handlers.copying import share_with_copies
 from opkit._runtime.handlers.invoker import in_loop_thread, wait_for
 from opkit._runtime.handlers.run import Calls
 
-T = TypeVar("T")
-
 Seconds = float | datetime.timedelta
 
 
 class _InLoop:
     """Run the steps for an async handler."""
 
-    async def step(self, coroutine: Coroutine[Any, Any, T]) -> T:
+    async def step[T](self, coroutine: Coroutine[Any, Any, T]) -> T:
         return await coroutine
 
     async def call(self, function: Function, token: str) -> Any:
@@ -36,7 +34,7 @@ class _InThread:
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
 
-    async def step(self, coroutine: Coroutine[Any, Any, T]) -> T:
+    async def step[T](self, coroutine: Coroutine[Any, Any, T]) -> T:
         return wait_for(coroutine, self._loop)
 
     async def call(self, function: Function, token: str) -> Any:
@@ -185,7 +183,7 @@ class BlockingExternal:
         return Steps(_InThread(self._caller.state.loop), self._caller, field, find)
 
 
-def _complete(steps: Coroutine[Any, Any, T]) -> T:
+def _complete[T](steps: Coroutine[Any, Any, T]) -> T:
     try:
         steps.send(None)
     except StopIteration as end:

@@ -19,7 +19,7 @@ import threading
 import traceback
 import types
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Hashable
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from opkit._core.api.body import reference
 from opkit._logging import get_logger
@@ -60,8 +60,6 @@ def _status(error: BaseException | None) -> int:
     return 1
 
 
-T = TypeVar("T")
-
 logger = get_logger("opkit.objects")
 
 # Seconds for a handler to end after its timeout, or for its threads to end after the handler, before that is logged.
@@ -87,7 +85,7 @@ def in_loop_thread(loop: asyncio.AbstractEventLoop) -> bool:
         return False
 
 
-def wait_for(coroutine: Coroutine[Any, Any, T], loop: asyncio.AbstractEventLoop) -> T:
+def wait_for[T](coroutine: Coroutine[Any, Any, T], loop: asyncio.AbstractEventLoop) -> T:
     """
     Run a coroutine in the event loop, and block this thread until it returns or raises.
 
@@ -193,7 +191,7 @@ class Invoker:
         # A webhook that hangs, or waits for a conversion, must not block the others.
         return (self.pool.webhooks, handler) if source.is_webhook else (self.pool.activities, None)
 
-    async def call_hosted(self, name: str, call: Callable[[], Awaitable[T]]) -> T:
+    async def call_hosted[T](self, name: str, call: Callable[[], Awaitable[T]]) -> T:
         """Make one call of the hosted kopf handler `name`. Tests override this to pause the call."""
         return await call()
 
@@ -317,7 +315,7 @@ def _name_of(handler: Handler, source: Source) -> str:
     return source.what or handler.name
 
 
-def _without_run(set_timer: Callable[..., T], *arguments: Any) -> T:
+def _without_run[T](set_timer: Callable[..., T], *arguments: Any) -> T:
     """Set a timer outside the run's context, which it would keep in memory long after it is cancelled."""
     return contextvars.Context().run(set_timer, *arguments)
 

@@ -2,7 +2,7 @@
 
 import types
 from collections.abc import Collection, Mapping, Sequence
-from typing import Any, ClassVar, Protocol, Self, TypeVar, cast
+from typing import Any, ClassVar, Protocol, Self, cast
 
 lazy import pydantic
 
@@ -23,8 +23,6 @@ lazy from opkit._crd.assignments import changes_after_writes
 lazy from opkit._crd.changes import changes, filled_defaults
 lazy from opkit._crd.models import given
 lazy from opkit._crd.status_edit import StatusEdit
-
-Status = TypeVar("Status")
 
 _NO_EXTERNAL_FIELDS = ExternalFields()
 
@@ -161,7 +159,7 @@ class Patch(DumpableDict):
         else:
             self._assign("status", value)
 
-    def edit_status(self, model: type[Status]) -> Status:
+    def edit_status[Status](self, model: type[Status]) -> Status:
         """
         Return the stored status as an instance of `model`, or one with defaults if there is none.
 

@@ -12,7 +12,7 @@ import datetime
 import inspect
 import logging
 from collections.abc import Callable, Collection, Coroutine, Iterable, Mapping, MutableMapping, Sequence
-from typing import Any, ClassVar, NoReturn, Protocol, TypeVar
+from typing import Any, ClassVar, NoReturn, Protocol
 
 from opkit._core.api.body import Body, Meta, Raw, clone, metadata
 from opkit._core.api.conditions import Conditions
@@ -37,8 +37,6 @@ from opkit._runtime.writer.own_writes import OwnWrite
 from opkit.errors import ForgottenAwait, InvalidObject
 lazy from opkit._crd.models import adapter
 
-T = TypeVar("T")
-
 # Prune the started calls when a handler has made this many.
 _MANY = 100
 
@@ -58,7 +56,7 @@ class Calls:
         """Return whether any recorded `cluster` call has not been awaited yet."""
         return bool(self._untouched())
 
-    def note(self, name: str, coroutine: Coroutine[Any, Any, T]) -> Coroutine[Any, Any, T]:
+    def note[T](self, name: str, coroutine: Coroutine[Any, Any, T]) -> Coroutine[Any, Any, T]:
         """Record a call, and return its coroutine. A name without a dot is that of a `cluster` method."""
         if len(self._made) >= self._many:  # a handler may make thousands of calls
             self._made = self._untouched()

@@ -6,7 +6,7 @@ import contextlib
 import dataclasses
 import random
 from collections.abc import Callable, Iterator
-from typing import Any, TypeVar
+from typing import Any
 
 from opkit._core.api.body import Raw, identity
 from opkit._core.api.protocol import ClusterApi
@@ -40,8 +40,6 @@ type _KopfHost = KopfHost
 type _QueueClient = QueueClient
 
 logger = get_logger("opkit.objects")
-
-T = TypeVar("T")
 
 
 @dataclasses.dataclass(eq=False, slots=True)
@@ -130,7 +128,7 @@ class Runtime:
         source = ObjectSource(raw, resource.current, logger=logger, memo=self.memo, settings=self.settings)
         return self.invoker.call_now(handler, source)
 
-    def in_loop(self, function: Callable[..., T], *args: Any) -> T:
+    def in_loop[T](self, function: Callable[..., T], *args: Any) -> T:
         """Call a function in the event loop's thread and return its result. In another thread, this blocks."""
         if in_loop_thread(self.loop):
             return function(*args)

@@ -3,15 +3,13 @@
 import dataclasses
 import threading
 from collections.abc import Callable, Mapping
-from typing import Any, Protocol, TypeVar, overload
+from typing import Any, Protocol, overload
 
 from opkit._core.api.body import Body
 from opkit._core.api.watch import Watch
 from opkit._core.api.yaml_dumps import DumpableDict
 from opkit._crd.library_objects import KubernetesModel
 from opkit._crd.objects import Object
-
-Typed = TypeVar("Typed", bound=Object | KubernetesModel)
 
 
 class Memo(DumpableDict):
@@ -149,7 +147,9 @@ class Secondary(Protocol):
     """
 
     @overload
-    def __call__(self, resource: type[Typed], *, source: Callable[..., Any] | None = None) -> list[Typed]: ...
+    def __call__[Typed: Object | KubernetesModel](
+        self, resource: type[Typed], *, source: Callable[..., Any] | None = None
+    ) -> list[Typed]: ...
 
     @overload
     def __call__(
@@ -157,7 +157,7 @@ class Secondary(Protocol):
     ) -> list[Body]: ...
 
     @overload
-    def __call__(
+    def __call__[Typed: Object | KubernetesModel](
         self,
         resource: type[Typed],
         name: str | None,

@@ -17,8 +17,8 @@ _RETRY_DELAY = 30.0
 
 
 async def retry_if_forbidden(
-    events: AsyncGenerator[Any, None], resource: kopf.Resource, namespace: str | None
-) -> AsyncGenerator[Any, None]:
+    events: AsyncGenerator[Any], resource: kopf.Resource, namespace: str | None
+) -> AsyncGenerator[Any]:
     """Yield the events of one list and its watch. After a 403 in a namespace, end as if the watch had expired."""
     try:
         async with contextlib.aclosing(events):

@@ -9,7 +9,7 @@ import asyncio
 import contextlib
 import dataclasses
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Sequence
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import aiohttp
 import kopf
@@ -40,7 +40,6 @@ from opkit.errors import RestartRequired, StartupError, describe
 
 logger = get_logger("opkit.operator")
 
-T = TypeVar("T")
 
 # After these errors, `kopf run` exits and relies on the kubelet to restart it.
 _API_ERRORS = (*kopf_adapter.API_ERRORS, aiohttp.ClientError, TimeoutError)
@@ -81,7 +80,7 @@ def registering() -> Iterator[list[KopfHandler]]:
     added += [KopfHandler.of(one) for one in registry.declarations if isinstance(one, KopfDeclaration)]
 
 
-def shared_memo(own: type[T]) -> T:
+def shared_memo[T](own: type[T]) -> T:
     """Return a memo that is an instance of both opkit's class `own` and kopf's."""
     memo: T = type("Memo", (own, kopf.Memo), {})()
     return memo

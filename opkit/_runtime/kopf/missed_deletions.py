@@ -30,8 +30,8 @@ class KnownObjects:
         self._known: dict[_Scope, set[_Key]] = {}
 
     async def follow(
-        self, events: AsyncGenerator[Any, None], resource: kopf.Resource, namespace: str | None
-    ) -> AsyncGenerator[Any, None]:
+        self, events: AsyncGenerator[Any], resource: kopf.Resource, namespace: str | None
+    ) -> AsyncGenerator[Any]:
         """Yield the events of one list and its watch. After the list, add one for each known object that it lacks."""
         known = self._known.setdefault((resource.group, resource.plural, namespace), set())
         missing = known.copy()

@@ -123,8 +123,8 @@ class Reactor:
         self._leader_state.check()
 
     def wrap_watch(
-        self, events: AsyncGenerator[Any, None], resource: kopf.Resource, namespace: str | None
-    ) -> AsyncGenerator[Any, None]:
+        self, events: AsyncGenerator[Any], resource: kopf.Resource, namespace: str | None
+    ) -> AsyncGenerator[Any]:
         """Add an event for each missed deletion, and forget the objects if kopf ends the watch for good."""
         watcher = asyncio.current_task()
         assert watcher is not None

@@ -4,7 +4,7 @@ import contextlib
 import dataclasses
 import functools
 from collections.abc import Callable, Iterator
-from typing import Any, TypeVar
+from typing import Any
 
 from opkit._core.api.body import Raw, metadata
 from opkit._core.api.resource import ResourceSelector, TrackedResource
@@ -35,8 +35,6 @@ from opkit._runtime.sources.relations import PrimaryIndex
 from opkit._runtime.sources.secondary import former_owners, owners
 from opkit._runtime.sources.targets import Target, namespace_targets, targets_in
 
-T = TypeVar("T")
-
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
 class Link:
@@ -54,7 +52,7 @@ class Link:
     undo: contextlib.ExitStack = dataclasses.field(default_factory=contextlib.ExitStack)
     """The steps that disconnect the link of a dynamic kind."""
 
-    def register(self, listeners: list[T], listener: T) -> None:
+    def register[T](self, listeners: list[T], listener: T) -> None:
         """Add a component to a list, until the link is disconnected."""
         listeners.append(listener)
         self.undo.callback(listeners.remove, listener)

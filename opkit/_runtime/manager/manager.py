@@ -17,7 +17,7 @@ import functools
 import itertools
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Coroutine, Iterable, Mapping, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from opkit._client.transport.kopf_settings import ignored_settings
 from opkit._core.api.children import group_label_value
@@ -161,7 +161,6 @@ class Probes:
 
 logger = get_logger("opkit.operator")
 
-T = TypeVar("T")
 
 # Seconds for a cancelled task to end. One that swallows its cancellation must not block the exit.
 _CANCEL_TIMEOUT = 3.0
@@ -215,7 +214,7 @@ class ShutdownSignal:
         began = self._clock.now() if self._at is None else self._at
         return max(0.0, began + self._grace() - self._clock.now())
 
-    async def bound(self, work: Coroutine[Any, Any, T], what: str, at_least: float = 0.0) -> T:
+    async def bound[T](self, work: Coroutine[Any, Any, T], what: str, at_least: float = 0.0) -> T:
         """
         Await `work`, but cancel it and raise `Stopped` if it outlasts the shutdown grace period.
 
@@ -272,7 +271,7 @@ _LISTING = 30.0
 Connect = Callable[[Settings, LeaderState], contextlib.AbstractAsyncContextManager[ClusterApi]]
 """A function that connects to the cluster once the settings are final. The connection rejects writes on a standby."""
 
-Elect = Callable[[Settings, LeadershipManager], "Election"]
+type Elect = Callable[[Settings, LeadershipManager], Election]
 """A function that joins the leader election that the settings configure."""
 
 MakeInvoker = Callable[[Pool, Callable[[str], Any] | None], Invoker]

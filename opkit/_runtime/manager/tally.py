@@ -2,12 +2,9 @@
 
 import collections
 from collections.abc import Hashable
-from typing import Generic, TypeVar
-
-State = TypeVar("State", bound=Hashable)
 
 
-class Tally(Generic[State]):
+class Tally[State: Hashable]:
     """Count the watches that are in each state."""
 
     def __init__(self) -> None:

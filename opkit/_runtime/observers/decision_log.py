@@ -7,7 +7,7 @@ demand. Object bodies are never kept.
 
 import itertools
 from collections.abc import Callable, Iterator
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from opkit._core.api.body import Raw
 from opkit._core.bounded_dict import BoundedDict
@@ -50,8 +50,6 @@ _FIELDS: dict[str, tuple[str, ...]] = {
 _NO_PROGRESS = frozenset({"event", "request", "writes", "skipped_applies"})
 
 Decision = tuple[Any, ...]
-
-T = TypeVar("T")
 
 
 class OtherWrite(NamedTuple):
@@ -259,7 +257,7 @@ def _place_of(kind: str, controller: str, decisions: list[Decision]) -> int | No
     return None
 
 
-def _shared(writes: tuple[T, ...], decisions: list[Decision], kind: str) -> tuple[T, ...]:
+def _shared[T](writes: tuple[T, ...], decisions: list[Decision], kind: str) -> tuple[T, ...]:
     """Reuse the record of the newest write from the previous entry, because most reconciles repeat their writes."""
     for one in reversed(decisions):
         if one[1] == kind:

@@ -7,14 +7,11 @@ only with the queries under its features, and a new query only with the objects 
 
 import dataclasses
 from collections.abc import Collection, Hashable, Iterable, Iterator, KeysView, Mapping
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from opkit._core.api.body import Raw, metadata
 from opkit._core.api.selector import LabelSelector
 from opkit._runtime.cache.store import Store
-
-K = TypeVar("K", bound=Hashable)
-V = TypeVar("V", bound=Hashable)
 
 
 class _Feature(NamedTuple):
@@ -162,13 +159,13 @@ def _rarest_requirement(query: LabelQuery, index: Mapping[_Feature, Collection[o
     return min(choices, key=lambda features: sum(len(index.get(feature, ())) for feature in features))
 
 
-def add_member(index: dict[K, dict[V, None]], keys: Iterable[K], member: V) -> None:
+def add_member[K: Hashable, V: Hashable](index: dict[K, dict[V, None]], keys: Iterable[K], member: V) -> None:
     """Add a member under each key of an index. Unlike sets, dicts have the same order in every process."""
     for key in keys:
         index.setdefault(key, {})[member] = None
 
 
-def remove_member(index: dict[K, dict[V, None]], keys: Iterable[K], member: V) -> None:
+def remove_member[K: Hashable, V: Hashable](index: dict[K, dict[V, None]], keys: Iterable[K], member: V) -> None:
     """Undo `add_member`, and drop the keys that become empty."""
     for key in keys:
         del index[key][member]

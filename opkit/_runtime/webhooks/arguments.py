@@ -3,7 +3,7 @@
 import asyncio
 import logging
 from collections.abc import Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from opkit._core.api.body import Body, Raw, clone, metadata
 from opkit._core.api.protocol import ClusterApi
@@ -21,8 +21,6 @@ from opkit._runtime.handlers.run import OBJECT_MAKERS, Calls, ObjectSource, note
 from opkit._runtime.handlers.values import UserInfo
 from opkit._runtime.writer.writer import Writer
 
-T = TypeVar("T")
-
 logger = get_logger("opkit.objects")
 
 # The limits that the Kubernetes documentation recommends, in characters.
@@ -33,7 +31,7 @@ _WARNINGS_LIMIT = 4096
 class _Reads(Calls):
     """Reject the `cluster` methods that write."""
 
-    def note(self, name: str, coroutine: Coroutine[Any, Any, T]) -> Coroutine[Any, Any, T]:
+    def note[T](self, name: str, coroutine: Coroutine[Any, Any, T]) -> Coroutine[Any, Any, T]:
         if name not in ("get", "list", "logs"):
             coroutine.close()
             raise TypeError(

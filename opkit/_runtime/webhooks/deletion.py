@@ -143,5 +143,5 @@ def _with_new_fields(old: Any, new: Any) -> Any:
     if isinstance(old, dict) and isinstance(new, dict):
         return new | {key: _with_new_fields(value, new.get(key)) for key, value in old.items()}
     if isinstance(old, list) and isinstance(new, list) and len(old) == len(new):
-        return list(map(_with_new_fields, old, new))
+        return list(map(_with_new_fields, old, new, strict=True))
     return old

@@ -2,16 +2,14 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TypeVar
-
-Item = TypeVar("Item")
-Result = TypeVar("Result")
 
 # Each request needs a connection, and many runs may be sending theirs.
 _MAX_CONCURRENT = 8
 
 
-async def map_concurrently(request: Callable[[Item], Awaitable[Result]], items: Sequence[Item]) -> list[Result]:
+async def map_concurrently[Item, Result](
+    request: Callable[[Item], Awaitable[Result]], items: Sequence[Item]
+) -> list[Result]:
     """
     Call `request` for several items at a time, and return the results in the order of the items.
 

@@ -2,11 +2,9 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from opkit._leaderelection.leader_state import LeaderState, Period
-
-T = TypeVar("T")
 
 
 class InFlight:
@@ -16,7 +14,7 @@ class InFlight:
         self._leader_state = leader_state
         self._waiting: dict[asyncio.Task[Any], Period] = {}  # ordered, so that simulations are repeatable
 
-    async def send(self, request: Callable[[], Awaitable[T]], period: Period) -> T:
+    async def send[T](self, request: Callable[[], Awaitable[T]], period: Period) -> T:
         """Send a request and return its response. Raises `ApiError` if `abandon` is called meanwhile."""
         task = asyncio.current_task()
         if task is None or task in self._waiting:  # an enclosing request covers this one

@@ -11,7 +11,7 @@ import collections
 import functools
 import time
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from opkit._client.transport.retries import has_unknown_outcome, is_unparsable, own_conflict
 from opkit._core.api.body import Raw, identity, metadata, reference
@@ -102,7 +102,6 @@ _TRIES = 10
 # The subresources whose requests and responses always have the form of the object. A Scale, for example, does not.
 _CACHED = (None, "status")
 
-T = TypeVar("T")
 
 # Returns the error if a patch must not be applied to this state of its object.
 _Check = Callable[[Raw], ApiError | None]
@@ -703,7 +702,7 @@ class Writer:
                 listener(write, written, written_by)
         return response
 
-    def cancellable(self, request: Callable[[], Awaitable[T]]) -> Awaitable[T]:
+    def cancellable[T](self, request: Callable[[], Awaitable[T]]) -> Awaitable[T]:
         """
         Send an API request in a way that lets opkit cancel it when leadership is lost, even for a handler in a thread.
         """

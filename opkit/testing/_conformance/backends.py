@@ -13,7 +13,7 @@ import time
 import uuid
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from opkit._core.reconcile.triggers import Trigger
 from opkit.queue import Request
@@ -96,10 +96,9 @@ class BackendSuite:
         raise TypeError(f"{type(self).__name__} must implement make_backend()")
 
 
-Suite = TypeVar("Suite", bound=BackendSuite)
-
-
-def two_clients(test: Callable[[Suite, QueueBackend, QueueBackend], Awaitable[None]]) -> Callable[[Suite], None]:
+def two_clients[Suite: BackendSuite](
+    test: Callable[[Suite, QueueBackend, QueueBackend], Awaitable[None]],
+) -> Callable[[Suite], None]:
     """Run an async test in its own event loop, with two open clients of the same queue."""
 
     async def run(suite: Suite) -> None:

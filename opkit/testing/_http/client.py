@@ -5,7 +5,7 @@ import contextlib
 import json
 import urllib.parse
 from collections.abc import AsyncGenerator, Callable, Mapping
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from opkit._apiserver.cluster import NOTHING_SENT, Sent
 from opkit._apiserver.http import queries, views
@@ -23,8 +23,6 @@ from opkit.errors import ApiError, Unreachable
 from opkit.testing._http.messages import Request, Response, respond
 from opkit.testing._http.timeouts import response_timeout
 from opkit.testing._request_attributes import Attributes
-
-T = TypeVar("T")
 
 _READS = frozenset({"get", "list", "watch"})
 
@@ -44,21 +42,21 @@ class Connection(Protocol):
 
     def learn(self, selector: ResourceSelector) -> None: ...
 
-    async def discover(self, read: Callable[[], T]) -> T: ...
+    async def discover[T](self, read: Callable[[], T]) -> T: ...
 
-    async def converting(self, read: Callable[[], T]) -> T: ...
+    async def converting[T](self, read: Callable[[], T]) -> T: ...
 
-    async def _request(
+    async def _request[T](
         self, verb: str, resource: Resource, subresource: str | None, request: Callable[[Endpoint], T], *, sent: Sent
     ) -> T: ...
 
-    def request_now(
+    def request_now[T](
         self, verb: str, resource: Resource, subresource: str | None, request: Callable[[Endpoint], T], *, sent: Sent
     ) -> T: ...
 
     def _changes(
         self, resource: Resource, selection: Selection, version: int, inactivity_timeout: float | None, /
-    ) -> AsyncGenerator[Batch, None]: ...
+    ) -> AsyncGenerator[Batch]: ...
 
 
 async def request(

@@ -9,7 +9,7 @@ import random
 import threading
 import urllib.parse
 from collections.abc import Callable, Coroutine, Iterator, Mapping
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 import yaml
 
@@ -22,8 +22,6 @@ from opkit.testing._virtual_time import VirtualLoop
 lazy from opkit.testing._http import client, messages
 lazy from opkit.testing._http.client import Connection
 lazy from opkit.testing._http.messages import Request, Response, respond
-
-T = TypeVar("T")
 
 SERVER = "http://simulated-cluster.invalid"
 """The address of the simulated cluster, as in kubeconfig.yaml."""
@@ -41,7 +39,7 @@ class Process(Protocol):
     @property
     def loop(self) -> VirtualLoop: ...
 
-    def wait(self, coroutine: Coroutine[Any, Any, T]) -> T: ...
+    def wait[T](self, coroutine: Coroutine[Any, Any, T]) -> T: ...
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

@@ -16,7 +16,7 @@ import types
 import weakref
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from pathlib import Path
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 import httpx
 import yaml
@@ -25,8 +25,6 @@ from opkit.testing._developer import KUBECONFIG
 from opkit.testing._libraries.destination import Destination, current_destination, destination_of, no_connections
 from opkit.testing._sockets import LoopWithoutSockets
 from opkit.testing._virtual_time import VirtualLoop
-
-T = TypeVar("T")
 
 # Virtual seconds that a blocking call may wait while the operator can't run.
 _BLOCKING_TIMEOUT = 60.0
@@ -158,7 +156,7 @@ def _is_importable(cls: type) -> bool:
 class _Portal:
     """Run a blocking call's coroutine in a virtual loop."""
 
-    def call(self, function: Callable[[], Awaitable[T]]) -> T:
+    def call[T](self, function: Callable[[], Awaitable[T]]) -> T:
         async def blocking() -> T:
             _is_blocking.set(True)
             return await function()
@@ -168,7 +166,7 @@ class _Portal:
         return process.wait(blocking()) if process is not None and process.loop.can_wait() else _run_alone(blocking())
 
 
-def _run_alone(coroutine: Coroutine[Any, Any, T]) -> T:
+def _run_alone[T](coroutine: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine in a loop of its own, for a caller that blocks the operator's loop or runs before it."""
     with contextlib.closing(LoopWithoutSockets()) as loop:
         task = loop.create_task(coroutine)
@@ -185,7 +183,7 @@ def _run_alone(coroutine: Coroutine[Any, Any, T]) -> T:
     )
 
 
-async def _in_portal(portal: Any, function: Callable[..., Awaitable[T]], *arguments: Any) -> T:
+async def _in_portal[T](portal: Any, function: Callable[..., Awaitable[T]], *arguments: Any) -> T:
     """Await a function that needs sockets or threads. A virtual loop has neither, so it uses kr8s's real portal."""
     loop = asyncio.get_running_loop()
     if not isinstance(loop, VirtualLoop):

@@ -18,7 +18,7 @@ import warnings
 import weakref
 from collections.abc import Callable, Coroutine, Iterator, Mapping
 from time import perf_counter
-from typing import Any, TypeVar
+from typing import Any
 
 from opkit.testing._callers import calling_line, current_handler, waiting_frame
 from opkit.testing._collectors import current_process
@@ -37,8 +37,6 @@ from opkit.testing._real_io.process_pools import call_as_pickled, pickles_calls
 from opkit.testing._real_io.resources import Resources, borrowed
 from opkit.testing._real_io.thread_pools import ThreadPools, is_named_pool
 from opkit.testing._virtual_time import VirtualLoop
-
-T = TypeVar("T")
 
 # Real seconds between two checks of what the handlers wait for.
 _TICK = 0.02
@@ -149,14 +147,16 @@ class RealIOLoop(VirtualLoop, asyncio.SelectorEventLoop):
 
     # Threads
 
-    def run_in_executor(  # type: ignore[override]  # a plain Future, as the base class returns too
+    def run_in_executor[T](  # type: ignore[override]  # a plain Future, as the base class returns too
         self, executor: Any, func: Callable[..., T], *args: Any
     ) -> asyncio.Future[T]:
         if pickles_calls(executor) or is_named_pool(executor):
             return asyncio.wrap_future(self.submit_to_thread(executor, func, *args), loop=self)
         return super().run_in_executor(executor, func, *args)
 
-    def submit_to_thread(self, executor: Any, function: Callable[..., T], *args: Any) -> concurrent.futures.Future[T]:
+    def submit_to_thread[T](
+        self, executor: Any, function: Callable[..., T], *args: Any
+    ) -> concurrent.futures.Future[T]:
         if pickles_calls(executor):
             return super().submit_to_thread(None, call_as_pickled, function, args, current_handler.get())
         # A test may have shut its pool down before the operator's shutdown handlers run.
@@ -185,7 +185,7 @@ class RealIOLoop(VirtualLoop, asyncio.SelectorEventLoop):
             self._write_to_self()
         return handle
 
-    def wait_from_thread(self, coroutine: Coroutine[Any, Any, T]) -> T:
+    def wait_from_thread[T](self, coroutine: Coroutine[Any, Any, T]) -> T:
         if self.is_closed() or self._is_dead():
             coroutine.close()
             raise asyncio.CancelledError

@@ -8,15 +8,13 @@ import sys
 from collections.abc import Callable
 from multiprocessing.connection import Connection
 from types import FunctionType
-from typing import Any, TypeVar
+from typing import Any
 
 from opkit._registry.loader.source_files import file_of
 from opkit._registry.plan.parts import Handler
 from opkit.testing._callers import is_user_code
 from opkit.testing._fakes import is_mock
 from opkit.testing._patches import is_watched, replacements
-
-T = TypeVar("T")
 
 # Python 3.14 adds the second.
 _POOL_NAMES = ("ProcessPoolExecutor", "InterpreterPoolExecutor")
@@ -29,7 +27,7 @@ def pickles_calls(executor: object) -> bool:
     return any(issubclass(kind, pool) and kind.submit is pool.submit for pool in _POOLS)
 
 
-def call_as_pickled(function: Callable[..., T], args: tuple[Any, ...], handler: Handler | None) -> T:
+def call_as_pickled[T](function: Callable[..., T], args: tuple[Any, ...], handler: Handler | None) -> T:
     """Call a function for a handler. Raises pickle's error if the call or its result can't be pickled."""
     pickler = _Pickler(handler.file if handler is not None else "")
     pickler.dump((function, args))

@@ -15,7 +15,7 @@ import itertools
 import math
 import random
 from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from opkit._apiserver import topology
 from opkit._apiserver.cluster import NOTHING_SENT, Sent, bookmark
@@ -299,8 +299,6 @@ def _closed() -> ApiError:
     return ApiError.of(0, message="the connection was closed")
 
 
-_T = TypeVar("_T")
-
 _READS = frozenset({"get", "list", "watch", "discover"})
 
 OnWrite = Callable[[str, str, str | None, Any], None]
@@ -356,21 +354,21 @@ class NetworkConnection(ProcessConnection):
         if not self.is_cut:
             self._pod.receive(callback)
 
-    async def _request(
+    async def _request[T](
         self,
         verb: str,
         resource: Resource,
         subresource: str | None,
-        request: Callable[[Endpoint], _T],
+        request: Callable[[Endpoint], T],
         within: float | None = None,
         *,
         sent: Sent = NOTHING_SENT,
-    ) -> _T:
+    ) -> T:
         self.check()
         if verb != "discover":  # which needs no RBAC permission
             REQUESTS.note(verb, resource, subresource)
         loop = asyncio.get_running_loop()
-        response: asyncio.Future[_T] = loop.create_future()
+        response: asyncio.Future[T] = loop.create_future()
         if verb not in _READS and not _edits_protection(sent.body):
             request = self._with_write_callback(verb, request)
         message = NetworkRequest(
@@ -392,14 +390,14 @@ class NetworkConnection(ProcessConnection):
             if not self.is_cut:  # a killed process cannot withdraw its requests
                 message.closed = self._server.now
 
-    async def discover(self, read: Callable[[], _T]) -> _T:
+    async def discover[T](self, read: Callable[[], T]) -> T:
         return await self._request(
             "discover", self.store.endpoint(*topology.WATCHED[0]).resource(), None, lambda _: read()
         )
 
-    def request_now(
-        self, verb: str, resource: Resource, subresource: str | None, request: Callable[[Endpoint], _T], *, sent: Sent
-    ) -> _T:
+    def request_now[T](
+        self, verb: str, resource: Resource, subresource: str | None, request: Callable[[Endpoint], T], *, sent: Sent
+    ) -> T:
         REQUESTS.note(verb, resource, subresource)
         if self._pod.requests.is_cut or self._server.is_down:
             raise ApiError.of(0, message="the API server is unreachable")
@@ -410,12 +408,12 @@ class NetworkConnection(ProcessConnection):
             fault, resource, request if verb in _READS else self._with_write_callback(verb, request)
         )
 
-    def _with_write_callback(self, verb: str, request: Callable[[Endpoint], _T]) -> Callable[[Endpoint], _T]:
+    def _with_write_callback[T](self, verb: str, request: Callable[[Endpoint], T]) -> Callable[[Endpoint], T]:
         """Wrap an API write so that it is reported to `on_write` at the moment when the server executes it."""
         run = current_run.get()
         sent_for = identity(run.raw) if run is not None else None
 
-        def execute(endpoint: Endpoint) -> _T:
+        def execute(endpoint: Endpoint) -> T:
             response = request(endpoint)
             self._on_write(verb, endpoint.kind.plural, sent_for, response)
             return response
@@ -424,7 +422,7 @@ class NetworkConnection(ProcessConnection):
 
     async def _changes(
         self, resource: Resource, selection: Selection, version: int, timeout: float | None
-    ) -> AsyncGenerator[Batch, None]:
+    ) -> AsyncGenerator[Batch]:
         with self._feed() as (inbox, feed):
 
             def request(endpoint: Endpoint) -> Endpoint:
@@ -452,7 +450,7 @@ class NetworkConnection(ProcessConnection):
                 else:
                     yield await self.converting(functools.partial(self._events, endpoint, item))
 
-    async def converting(self, read: Callable[[], _T]) -> _T:
+    async def converting[T](self, read: Callable[[], T]) -> T:
         exchange = Exchange(self.store.webhooks.dispatcher, read)
         if not exchange.attempt():
             ended = asyncio.get_running_loop().create_future()
@@ -466,7 +464,7 @@ class NetworkConnection(ProcessConnection):
         namespaces: frozenset[str],
         clusterwide: bool,
         lookups: Lookups | None = None,
-    ) -> AsyncGenerator[Topology, None]:
+    ) -> AsyncGenerator[Topology]:
         with self._feed() as (inbox, feed), contextlib.ExitStack() as stack:
 
             def request(endpoint: Endpoint) -> None:

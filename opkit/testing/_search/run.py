@@ -3,7 +3,7 @@
 import contextlib
 import datetime
 from collections.abc import Callable, Collection, Iterator
-from typing import Any, TypeVar
+from typing import Any
 
 from opkit.testing._callers import location
 from opkit.testing._hooks import Hooks
@@ -14,8 +14,6 @@ from opkit.testing._search.recording import LookAhead, Recording, RecordingHooks
 from opkit.testing._search.tracer import Tracer, Tracing
 from opkit.testing._search.views import Stack, stack_of_test
 from opkit.testing._sources import HandlerModules
-
-H = TypeVar("H", bound=Hooks)
 
 _BEHIND = "the operator was down or behind"
 _FURTHER = "the operator was further after an extra run"
@@ -118,7 +116,7 @@ class Run:
         if self.attempt is not None:
             self.attempt.end_killed()  # while the test's mocks are still in place
 
-    def _hooks_of(self, kind: type[H]) -> list[H]:
+    def _hooks_of[H: Hooks](self, kind: type[H]) -> list[H]:
         return [tracer.hooks for tracer in self.tracers if isinstance(tracer.hooks, kind)]
 
     @property

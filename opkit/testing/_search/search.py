@@ -231,7 +231,7 @@ class Search:
             states = expected.recording.states(), again.states()
             before = copy.deepcopy(expected.random)
             expected.random.learn(*states)
-            if len(states[0]) != len(states[1]) or any(map(expected.differences, *states)):
+            if len(states[0]) != len(states[1]) or any(map(expected.differences, *states, strict=False)):
                 expected.random = before
                 raise NotSearched(f"it takes another course each time, even without a fault{races}")
         self._baseline.learn(view, is_delayed=bool(delay))

@@ -9,15 +9,13 @@ import collections
 import contextlib
 import dataclasses
 from collections.abc import Callable, Collection, Iterator
-from typing import Any, TypeVar
+from typing import Any
 
 from opkit.testing._callers import caller
 from opkit.testing._cluster_state import ACTIVITY_KINDS, State, snapshot
 from opkit.testing._hooks import Hooks, MethodCall
 from opkit.testing._interception import Interference, Request
 from opkit.testing._search.controls import Controls
-
-T = TypeVar("T")
 
 Position = tuple[int, int]
 """The number of a round, and that of a step in it."""
@@ -29,7 +27,7 @@ _STEPS_WITH_FAULTS = ("drain", "advance", "settle", "trigger")
 class View:
     """Show a test everything as it is."""
 
-    def observe(self, name: str, value: T) -> T:
+    def observe[T](self, name: str, value: T) -> T:
         """Return what the test gets for a value that it has read."""
         return value
 
@@ -135,7 +133,7 @@ class Tracer(Hooks):
         if self.is_active:
             self.hooks.on_ordering(method)
 
-    def on_read(self, name: str, value: T) -> T:
+    def on_read[T](self, name: str, value: T) -> T:
         return value if self.current_method else self._tracing.view.observe(name, value)
 
     def on_request(self, request: Request) -> Interference | None:

@@ -16,7 +16,7 @@ import sys
 import textwrap
 from collections.abc import Callable, Iterator, Mapping
 from types import FrameType, ModuleType
-from typing import Any, TypeVar
+from typing import Any
 from unittest import mock
 
 import pytest
@@ -25,8 +25,6 @@ from opkit.testing._callers import is_user_code
 from opkit.testing._fakes import Member, Path, members_of, reachable
 from opkit.testing._search.calls import FakeCall, fields_of, without_repeats
 from opkit.testing._search.tracer import Tracer, View
-
-T = TypeVar("T")
 
 Stack = tuple[tuple[str, int], ...]
 Step = tuple[int, int, int]
@@ -71,7 +69,7 @@ class RecordingView(View):
         self._logs: dict[Path, _Log] = {}
         self._expected: set[Path] = set()
 
-    def observe(self, name: str, value: T) -> T:
+    def observe[T](self, name: str, value: T) -> T:
         # A running handler call is completed in place, and the test may edit a body.
         kept = list(map(copy.copy, value)) if isinstance(value, list) else value
         self.values[name, stack_of_test()].append(copy.deepcopy(value) if name.startswith("body ") else kept)
@@ -147,7 +145,7 @@ class BaselineView(RecordingView):
         if self._missed is not None:
             self._expected = {path for logs in usual.calls.values() for path in logs}
 
-    def observe(self, name: str, value: T) -> T:
+    def observe[T](self, name: str, value: T) -> T:
         key = (name, stack_of_test())
         self.values[key].append(None)
         if not (values := self._baseline.values.get(key)):
@@ -210,7 +208,7 @@ def _difference(added: list[FakeCall], wanted: list[FakeCall]) -> str:
 
 
 def _is_same(items: list[Any], others: list[Any]) -> bool:
-    return len(items) == len(others) and all(map(operator.is_, items, others))
+    return len(items) == len(others) and all(map(operator.is_, items, others, strict=True))
 
 
 def _contents(value: Any) -> object:

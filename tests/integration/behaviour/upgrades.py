@@ -38,7 +38,7 @@ def is_kept(stored, read):
     if isinstance(stored, dict) and isinstance(read, dict):
         return all(key in read and is_kept(value, read[key]) for key, value in stored.items())
     if isinstance(stored, list) and isinstance(read, list):
-        return len(stored) == len(read) and all(map(is_kept, stored, read))
+        return len(stored) == len(read) and all(map(is_kept, stored, read, strict=True))
     return stored == read
 
 

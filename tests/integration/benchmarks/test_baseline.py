@@ -1,7 +1,5 @@
 """Test running opkit at another git revision as a peer."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import subprocess

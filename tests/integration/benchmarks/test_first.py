@@ -1,7 +1,5 @@
 """Test the benchmark that measures the time until the first list request."""
 
-from __future__ import annotations
-
 import asyncio
 
 from benchmarks.options import Options

@@ -1,7 +1,5 @@
 """Test the `growth` and `samples` benchmarks."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 

@@ -1,7 +1,5 @@
 """Test the statistics of rounds, ratios and goals."""
 
-from __future__ import annotations
-
 import pytest
 
 from benchmarks.measures import Goal, Row, Spread, percentile

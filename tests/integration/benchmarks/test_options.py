@@ -1,7 +1,5 @@
 """Test the benchmark options."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

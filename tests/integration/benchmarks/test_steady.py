@@ -1,7 +1,5 @@
 """Test the parts of the benchmarks of converged objects that need no real server."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Test the printed benchmark table."""
 
-from __future__ import annotations
-
 import pytest
 
 from benchmarks.measures import Goal, Row

@@ -1,7 +1,5 @@
 """Test the benchmark of operators that do real work."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import AsyncGenerator

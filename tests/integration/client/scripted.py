@@ -10,8 +10,6 @@ An `Answer` is a function from a request to a response, such as one from `json_a
 answers for one path are used in order, and the last one repeats.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

@@ -45,7 +45,7 @@ class Tcp(BaseModel):
 
 
 class Node(BaseModel):
-    children: "list[Node]" = []
+    children: list[Node] = []
 
 
 class Free(BaseModel):

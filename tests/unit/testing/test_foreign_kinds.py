@@ -226,7 +226,7 @@ def test_mistakes_with_a_built_instance_are_explained(event_injector, registry):
 
 class Tree(pydantic.BaseModel):
     value: float | list[str] | None = None
-    children: "list[Tree]" = []
+    children: list[Tree] = []
 
 
 def test_types_need_no_structural_schema_and_kinds_may_be_built_in(event_injector, registry):

@@ -12,7 +12,7 @@ import math
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from opkit._sharedqueue.backend import (
     Claim,
@@ -28,8 +28,6 @@ from opkit._sharedqueue.backend import (
 from opkit._sharedqueue.backends.encoding import from_text, to_text
 from opkit._sharedqueue.backends.postgres import statements as sql
 from opkit.errors import QueueBackendError
-
-T = TypeVar("T")
 
 # Pass one JSON string, not an array per column, whose values the driver would inspect several times each.
 _encode = json.JSONEncoder(separators=(",", ":")).encode
@@ -239,7 +237,9 @@ class _PostgresWakeup:
             self.has_work.set()
 
 
-def _batches(items: Iterable[T], queue_of: Callable[[T], tuple[str, str]]) -> Iterator[tuple[tuple[str, str], list[T]]]:
+def _batches[T](
+    items: Iterable[T], queue_of: Callable[[T], tuple[str, str]]
+) -> Iterator[tuple[tuple[str, str], list[T]]]:
     """Yield the items in batches, grouped by resource and controller."""
     queues: defaultdict[tuple[str, str], list[T]] = defaultdict(list)
     for item in items:

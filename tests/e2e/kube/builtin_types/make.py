@@ -8,8 +8,6 @@ Combine a running server's OpenAPI document with the Go types, which a small Go 
     python -m tests.e2e.kube.builtin_types.make
 """
 
-from __future__ import annotations
-
 import json
 import ssl
 import subprocess

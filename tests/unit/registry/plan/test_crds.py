@@ -153,7 +153,7 @@ class Named(opkit.Object):
 S = TypeVar("S")
 
 
-class Generic_(Named, Generic[S]):
+class Generic_(Named, Generic[S]):  # noqa: UP046
     spec: S
 
 

@@ -42,7 +42,7 @@ def test_combined_filters_get_what_each_annotates(registry, event_injector):
     Local = Widget
 
     @opkit.filter.update
-    def has_grown(new: "Local", old):
+    def has_grown(new: "Local", old):  # noqa: UP037
         return new.spec.size > old["spec"]["size"]
 
     on_update = has_grown | ~opkit.filter.generic(is_large)
@@ -84,7 +84,7 @@ def test_a_union_gets_the_matching_model(registry, event_injector):
         seen.add((role, thing.spec.size if isinstance(thing, Widget) else thing.spec.color))
         return True
 
-    def when(thing: typing.Union["Widget", "Gadget"]):
+    def when(thing: typing.Union["Widget", "Gadget"]):  # noqa: UP007, UP037
         return note("when", thing)
 
     def reconcile(thing: Widget | Gadget, spec: WidgetSpec | GadgetSpec):
