@@ -10,7 +10,7 @@ import click
 
 from opkit._core.safe_text import escape_controls, escape_line
 
-WHOLE_PROCESS = object()
+WHOLE_PROCESS = sentinel("WHOLE_PROCESS")
 """The `obj` of click's context if the process exits with the command, which another program has not just called."""
 
 

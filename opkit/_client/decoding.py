@@ -22,7 +22,7 @@ def decode(text: bytes) -> Any:
     try:
         try:
             return msgspec.json.decode(text)
-        except msgspec.DecodeError, ValueError, RecursionError:  # on Python 3.15, json decodes more levels
+        except msgspec.DecodeError, ValueError, RecursionError:  # json decodes more levels
             return json.loads(text)
     except RecursionError:
         raise TooDeep from None

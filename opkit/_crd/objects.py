@@ -41,7 +41,7 @@ from opkit._kubemodel.builtin_resources import BUILTIN_RESOURCES
 from opkit.errors import InvalidObject
 lazy from opkit._crd import kubernetes_models, models
 
-_NO_DEFAULT = object()
+_NO_DEFAULT = sentinel("_NO_DEFAULT")
 
 
 Scope = tuple[dict[str, Any], dict[str, Any]]
@@ -327,10 +327,7 @@ def as_json(value: Any, nulls: bool = False) -> Any:
             copied[key if type(key) is str else _key(key)] = item
         return copied
     if isinstance(value, (list, tuple)):
-        items = []
-        for item in value:  # in Python 3.11, a comprehension would make each call of this function slower
-            items.append(item if type(item) in LEAVES else as_json(item, nulls))
-        return items
+        return [item if type(item) in LEAVES else as_json(item, nulls) for item in value]
     if type(value) in LEAVES or type(value) is SecretText:
         return value
     if isinstance(value, (str, int, float)):

@@ -154,7 +154,7 @@ _BYTES = (
     "pydantic.Base64Bytes"
 )
 
-_MISSING = object()
+_MISSING = sentinel("_MISSING")
 
 
 class StructuralSchema:

@@ -223,7 +223,7 @@ class InMemoryQueue:
         self._high_line, self._low_line = _Line(), _Line()
         self._chosen_line: _Line | None = None
         self._held: set[str] = set()
-        self._sequence = 0  # not `itertools.count`, which newer Pythons can't copy with a test's settings
+        self._sequence = 0  # not `itertools.count`, which can't be copied with a test's settings
         self._closed = False
 
     def add(self, request: Request) -> Added:

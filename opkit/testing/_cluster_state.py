@@ -15,7 +15,7 @@ from opkit._core.api.resource import CRDS
 
 Path = tuple[str, ...]
 
-MISSING: Any = type("Missing", (), {"__repr__": lambda _: "unset"})()
+MISSING = sentinel("MISSING", repr="unset")
 
 _TIME = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)?")
 UID = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")

@@ -20,7 +20,7 @@ from unittest.mock import NonCallableMock
 
 from opkit._registry.loader.source_files import source_of
 
-_ABSENT: Any = object()
+_ABSENT = sentinel("_ABSENT")
 
 
 class _Patch(NamedTuple):

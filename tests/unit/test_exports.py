@@ -10,24 +10,15 @@ import opkit
 
 
 def test_public_names_match_dunder_all():
-    names = {name for name, value in vars(opkit).items() if not name.startswith("_") and not inspect.ismodule(value)}
-    assert names | {"filter", "schema", *opkit._ON_DEMAND} == set(opkit.__all__)
-
-
-def test_dir_includes_lazily_imported_names():
-    assert set(opkit.__all__) <= set(dir(opkit))
-
-
-def test_unknown_name_raises_attribute_error():
-    with pytest.raises(AttributeError, match="module 'opkit' has no attribute 'reconcil'"):
-        _ = opkit.reconcil
+    names = {name for name in dir(opkit) if not name.startswith("_") and not inspect.ismodule(getattr(opkit, name))}
+    assert names | {"filter", "schema"} == set(opkit.__all__)
 
 
 @pytest.mark.full(keep=2)
 @pytest.mark.rule("10.10")
 @pytest.mark.parametrize("module", ["opkit", "opkit._registry.plan.compiler", "opkit._registry.plan.printing"])
 def test_import_loads_no_event_loop_client_or_test_tool(module):
-    heavy = ["asyncio", "aiohttp", "kopf", "click", "pytest", "yaml", "kubernetes", "pykube", "re2", "cel"]
+    heavy = ["asyncio", "aiohttp", "kopf", "click", "pytest", "yaml", "kubernetes", "pykube", "pydantic", "re2", "cel"]
     script = f"import sys, {module}; print(*sorted(set({heavy!r}) & set(sys.modules)))"
     result = subprocess.run([sys.executable, "-c", script], check=True, capture_output=True, text=True)
     assert result.stdout.strip() == ""

@@ -15,7 +15,7 @@ from opkit._core.api.body import Raw
 
 ValidationResult = tuple[list[Cause], int]
 
-NOTHING: Any = object()
+NOTHING = sentinel("NOTHING")
 """The sentinel for "no previous value", which can't be `None` because null is a valid JSON value."""
 
 # The OpenAPI type and implicit format of each Python type.

@@ -84,7 +84,7 @@ def tls_context(info: ConnectionInfo) -> ssl.SSLContext:
     if info.ca_data and not isinstance(info, ConnectionInfo):
         info = dataclasses.replace(info, ca_data=b"\n".join(_pem_blocks(info.ca_data)))  # kopf rejects comments
     context = info.as_ssl_context()
-    # Python 3.13 requires key identifiers, which the CAs of older clusters lack.
+    # The default context requires key identifiers, which the CAs of older clusters lack.
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     # Go trusts each given certificate, even if it is not a root.
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN

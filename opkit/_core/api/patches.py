@@ -5,7 +5,7 @@ from typing import Any
 
 from opkit._core.api.body import without_nulls
 
-_MISSING = object()
+_MISSING = sentinel("_MISSING")
 
 
 def merged(body: Any, patch: Any, *, keeps_nulls: bool = False) -> Any:

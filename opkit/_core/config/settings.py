@@ -184,7 +184,7 @@ class OnStuck(enum.StrEnum):
     """Log that the handler is still running, and reject its writes. Two replicas may then reconcile one object."""
 
 
-_NOTHING = object()
+_NOTHING = sentinel("_NOTHING")
 
 
 @dataclasses.dataclass(eq=False, repr=False)

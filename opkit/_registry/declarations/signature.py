@@ -443,7 +443,7 @@ def read_signature(
     function: Any,
     role: HandlerRole,
     words: ObjectNames | None = None,
-    local: Mapping[str, Any] = types.MappingProxyType({}),
+    local: Mapping[str, Any] = frozendict(),
     chooser: Chooser | None = None,
 ) -> Signature:
     """

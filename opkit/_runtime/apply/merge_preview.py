@@ -16,7 +16,7 @@ Place = tuple[str, ...]
 
 _NOT_CONTENT = ("apiVersion", "kind", "metadata", "status")
 _METADATA = ("labels", "annotations")
-_MISSING: Any = object()
+_MISSING = sentinel("_MISSING")
 
 
 class Extra(NamedTuple):

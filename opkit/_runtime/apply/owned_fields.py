@@ -12,7 +12,7 @@ lazy from opkit._kubemodel.field_rules import MergeRules
 # A named tuple evaluates its annotations, so an alias keeps this import lazy.
 type _MergeRules = MergeRules
 
-MISSING: Any = object()
+MISSING = sentinel("MISSING")
 
 _SCALARS = (int, bool)
 

@@ -299,7 +299,7 @@ class Invoker:
                 return await _await_thread_with_timeout(future, source, timeout)
             if not source.is_webhook:
                 return await asyncio.shield(future)
-            # From Python 3.14 on, `shield` logs a late exception, which may quote the object.
+            # `shield` would log a late exception, which may quote the object.
             await asyncio.wait([future])
             return future.result()
         except BaseException:

@@ -1,6 +1,5 @@
 """Define `opkit.Patch`, which collects a handler's changes to its object from dicts and models."""
 
-import types
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, ClassVar, Protocol, Self, cast
 
@@ -101,7 +100,7 @@ class Patch(DumpableDict):
     ```
     """
 
-    def __init__(self, *args: Any, stored: Mapping[str, Any] = types.MappingProxyType({}), **kwargs: Any) -> None:
+    def __init__(self, *args: Any, stored: Mapping[str, Any] = frozendict(), **kwargs: Any) -> None:
         """Create a patch from the same arguments as a dict. `stored` is the current body of the object to patch."""
         super().__init__(*args, **kwargs)
         self._stored = stored
@@ -397,7 +396,7 @@ class Patch(DumpableDict):
     meta = metadata
 
 
-def _new_branch(part: str, fields: Mapping[str, Any] = types.MappingProxyType({})) -> dict[str, Any]:
+def _new_branch(part: str, fields: Mapping[str, Any] = frozendict()) -> dict[str, Any]:
     if part != "status":
         return dict(fields)
     return _StatusFields(fields)

@@ -42,7 +42,7 @@ from opkit._runtime.scheduling.sync_waits import WatchKey
 from opkit.errors import ApiError, NotSynced, PermanentError
 
 # The default of `name`. It is not `None`, which an unset field of a spec would turn into a request for a list.
-_ALL: Any = object()
+_ALL = sentinel("_ALL")
 
 _MAY_BE_STALE = "may be stale in the cache; they are listed from the API server before the next reconcile"
 
@@ -221,7 +221,7 @@ class Secondaries:
         """Return the `secondary` argument of one handler call: a function that reads the object's related objects."""
 
         def secondary(
-            resource: Any, name: str | None = _ALL, namespace: str | None = None, *, source: object = None
+            resource: Any, name: str | _ALL | None = _ALL, namespace: str | None = None, *, source: object = None
         ) -> Any:
             if name is not _ALL and name is not None and not isinstance(name, str):
                 raise TypeError(f"secondary() takes the name of one object as a string, not a {type(name).__name__}")
@@ -367,7 +367,13 @@ class Secondaries:
         return self._group if handler in self._finalizers else [self]
 
     def _read(
-        self, resource: Any, primary: Raw, handler: Handler, child: str | None, namespace: str | None, source: object
+        self,
+        resource: Any,
+        primary: Raw,
+        handler: Handler,
+        child: str | _ALL | None,
+        namespace: str | None,
+        source: object,
     ) -> list[Body]:
         self._runtime.flush_client_writes()  # an async handler may not have yielded since its write
         readers = self._readers_for(resource, primary, handler)
@@ -451,7 +457,12 @@ class Secondaries:
         return readers
 
     def _read_from(
-        self, readers: list[ObjectReader], primary: Raw, handler: Handler, child: str | None, namespace: str | None
+        self,
+        readers: list[ObjectReader],
+        primary: Raw,
+        handler: Handler,
+        child: str | _ALL | None,
+        namespace: str | None,
     ) -> list[Body]:
         own = metadata(primary).get("namespace")
         if namespace is None and child is not _ALL and own in self._named_in(readers, primary, handler, child):
@@ -587,7 +598,7 @@ def _chain_of(reader: ObjectReader | None) -> list[ObjectReader]:
     return [] if reader is None else [*_chain_of(reader.via), *_chain_of(reader.namespace_reader), reader]
 
 
-def _narrowed(found: list[Raw], primary: Raw, name: str | None, namespace: str | None) -> list[Raw]:
+def _narrowed(found: list[Raw], primary: Raw, name: str | _ALL | None, namespace: str | None) -> list[Raw]:
     """Return the secondary objects that the arguments `name` and `namespace` of `secondary()` select, sorted."""
     if namespace is not None:
         found = [raw for raw in found if metadata(raw).get("namespace") in (namespace, None)]

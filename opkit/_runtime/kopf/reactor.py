@@ -214,7 +214,7 @@ class Reactor:
         while self._cancelled and (left := (await asyncio.wait(self._cancelled, timeout=_CANCEL_TIMEOUT))[1]):
             self.engine.release_abandoned_lock()
             rounds += 1
-            if rounds % _ROUNDS_PER_CANCEL == 0:  # before Python 3.12, `asyncio.wait_for` can swallow a cancellation
+            if rounds % _ROUNDS_PER_CANCEL == 0:  # a handler may have swallowed the cancellation
                 for task in left.difference(self._roots):
                     task.cancel()
         for root in self._roots:

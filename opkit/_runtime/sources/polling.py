@@ -43,7 +43,7 @@ from opkit.errors import describe
 # A poll that starts within this many seconds after a reconcile is assumed to show the state that the reconcile left.
 _AT_ONCE = 1.0
 
-_UNKNOWN = object()
+_UNKNOWN = sentinel("_UNKNOWN")
 
 Moment = tuple[float, int]
 """A monotonic time, and a sequence number that orders simultaneous events."""
@@ -139,7 +139,7 @@ _EXTRA_BURST = 10
 # Maximum seconds that a poll covering all objects waits for active reconciles to finish.
 _CALM = 1.0
 
-_MISSING = object()
+_MISSING = sentinel("_MISSING")
 
 _ALL = ""
 """The key that replaces an object's UID in the schedule, when one poll handler call covers all objects."""

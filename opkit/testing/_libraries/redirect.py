@@ -22,7 +22,7 @@ lazy from opkit.testing._libraries.blocking import pykube_send, redirected
 
 _SIMULATED_KUBECONFIG = str(Path(__file__).with_name("kubeconfig.yaml"))
 
-_MISSING = object()
+_MISSING = sentinel("_MISSING")
 
 
 class _Default(NamedTuple):

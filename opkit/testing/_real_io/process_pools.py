@@ -16,9 +16,7 @@ from opkit.testing._callers import is_user_code
 from opkit.testing._fakes import is_mock
 from opkit.testing._patches import is_watched, replacements
 
-# Python 3.14 adds the second.
-_POOL_NAMES = ("ProcessPoolExecutor", "InterpreterPoolExecutor")
-_POOLS = tuple(filter(None, (getattr(concurrent.futures, name, None) for name in _POOL_NAMES)))
+_POOLS = (concurrent.futures.ProcessPoolExecutor, concurrent.futures.InterpreterPoolExecutor)
 
 
 def pickles_calls(executor: object) -> bool:

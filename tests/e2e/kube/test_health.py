@@ -209,7 +209,7 @@ def release(request, kube, api, namespace, tmp_path):
 
 @pytest.mark.smoke
 def test_all_tools_agree_on_each_state(release, registry, running, monkeypatch):
-    # A module with a loader, because Python 3.15 warns about tracebacks through the code of `runpy.run_path`.
+    # A module with a loader, because Python warns about tracebacks through the code of `runpy.run_path`.
     monkeypatch.syspath_prepend(release.handlers.parent)
     monkeypatch.delitem(sys.modules, "handlers", raising=False)
     runpy.run_module("handlers", {"registry": registry})

@@ -136,7 +136,7 @@ def paused_gc():
 
 @pytest.mark.usefixtures("paused_gc")
 def test_no_nesting_depth_stops_the_watch(caplog):
-    # Python 3.13 needs most of the time limit to format a hundred tracebacks of a thousand frames each.
+    # Python needs most of the time limit to format a hundred tracebacks of a thousand frames each.
     caplog.set_level("CRITICAL", "opkit.objects")
     depths = [*range(100, 1100, 45), *range(930, 1000, 3), 1500, 9000, 50_000]
     lists = [listed(*(item(f"listed-{number}", 1, nested(depth)) for number, depth in enumerate(depths)))]

@@ -21,7 +21,6 @@ import anyio, kopf, opkit
 
 def inspect(name):
     breakpoint()
-    return None  # before Python 3.13, pdb stops on this line
 
 {}
 """

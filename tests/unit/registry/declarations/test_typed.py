@@ -2,9 +2,9 @@
 
 import sys
 import typing
+from typing import TypedDict
 
 import pytest
-import typing_extensions
 
 import opkit
 from opkit._registry.declarations.signature import HandlerRole, read_signature
@@ -12,7 +12,7 @@ from opkit._registry.declarations.signature import HandlerRole, read_signature
 WEBS = ("example.com", "v1", "webs")
 
 
-class Spec(typing_extensions.TypedDict):
+class Spec(TypedDict):
     size: int
 
 

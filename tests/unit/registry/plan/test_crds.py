@@ -1,10 +1,9 @@
 """Test CRD generation from typed classes, and the validation of classes and annotations."""
 
 import dataclasses
-from typing import Annotated, ClassVar, Generic, TypeVar
+from typing import Annotated, ClassVar, Generic, TypedDict, TypeVar
 
 import pytest
-import typing_extensions
 from pydantic import BaseModel, Field, create_model
 
 import opkit
@@ -197,7 +196,7 @@ class PlainSpec:
     image: str
 
 
-class WordsSpec(typing_extensions.TypedDict):
+class WordsSpec(TypedDict):
     image: str
 
 

@@ -4,11 +4,10 @@ import asyncio
 import dataclasses
 import datetime
 import uuid
-from typing import Annotated, Literal
+from typing import Annotated, Literal, TypedDict
 
 import pytest
 from pydantic import BaseModel, Field
-from typing_extensions import TypedDict
 
 import opkit
 

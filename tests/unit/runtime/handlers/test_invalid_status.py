@@ -4,13 +4,12 @@ import dataclasses
 import datetime
 import enum
 import logging
-from typing import Annotated, Literal
+from typing import Annotated, Literal, TypedDict
 
 import pydantic
 import pytest
 from pydantic import BaseModel, ConfigDict, Field
 from pydantic.alias_generators import to_camel
-from typing_extensions import TypedDict
 
 import opkit
 from opkit._crd import status as stored_status

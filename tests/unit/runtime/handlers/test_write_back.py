@@ -8,12 +8,11 @@ import gc
 import random
 import sys
 import weakref
-from typing import Annotated, NotRequired
+from typing import Annotated, NotRequired, TypedDict
 
 import pydantic
 import pytest
 from pydantic import BaseModel
-from typing_extensions import TypedDict
 
 import opkit
 from opkit.schema import Quantity
