@@ -124,12 +124,10 @@ def _documents(file: Path, warn: Warn, *, is_named: bool = False) -> Iterator[An
     """
     try:
         text = reader.read_text(file)
-    except OSError, reader.FileError:
-        try:
-            # Unlike `read_text`, this accepts a comment in a legacy encoding.
-            yield from reader.read_documents(file)
-        except (OSError, reader.FileError) as error:
-            warn(f"Ignoring a file that may contain a CRD: {error}")
+    except (OSError, reader.FileError) as error:
+        if is_named and isinstance(error, reader.FileError):
+            raise
+        warn(f"Ignoring a file that may contain a CRD: {error}")
         return
     for line, part in _parts(reader.with_final_newline(text)):
         if is_named and _IS_CRD.search(part):

@@ -4,24 +4,17 @@ Read the files that users provide: manifests, kubeconfigs, tokens and certificat
 A file that is missing or unreadable raises `OSError`. Invalid content raises `FileError`.
 """
 
-import codecs
 import json
 import os
 import re
 from collections.abc import Collection
 from typing import Any
 
+import webencodings
 lazy import yaml
 
 from opkit._files import limits
 lazy from opkit._files import json_yaml
-
-# UTF-32 comes first, because its little-endian mark starts with that of UTF-16.
-_ENCODINGS = (
-    ((codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE), "utf-32"),
-    ((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE), "utf-16"),
-)
-_REPLACEMENT = "\ufffd"
 
 
 class FileError(ValueError):
@@ -30,7 +23,7 @@ class FileError(ValueError):
 
 def read_text(path: str | os.PathLike[str]) -> str:
     """Return the text of a file or pipe in UTF-8 or UTF-16, without a byte order mark and with `\\n` line endings."""
-    return _decode(read_bytes(path), path, "strict")
+    return _decode(read_bytes(path), path)
 
 
 def read_token(path: str | os.PathLike[str]) -> str:
@@ -59,24 +52,11 @@ def decode_documents(
     completes_last_line: bool = True,
 ) -> list[Any]:
     """Decode and parse the JSON or YAML documents in `data`. Errors name `path`."""
-
-    def parse(text: str) -> list[Any]:
-        text = with_final_newline(text) if completes_last_line else text
-        return parse_documents(text, path, allow_duplicate_keys=allow_duplicate_keys, unique_keys=unique_keys)
-
     _check_size(len(data), path)
-    try:
-        text = _decode(data, path, "strict")
-    except FileError as error:
-        # As for kubectl, a comment may be in a legacy encoding. A value may not, because it would be corrupted.
-        try:
-            documents = parse(_decode(data, path, "replace"))
-        except FileError:
-            raise error from None
-        if _REPLACEMENT in json.dumps(documents, ensure_ascii=False):
-            raise
-        return documents
-    return parse(text)
+    text = _decode(data, path)
+    if completes_last_line:
+        text = with_final_newline(text)
+    return parse_documents(text, path, allow_duplicate_keys=allow_duplicate_keys, unique_keys=unique_keys)
 
 
 def with_final_newline(text: str) -> str:
@@ -131,13 +111,12 @@ def _check_size(size: int, path: str | os.PathLike[str]) -> None:
         raise FileError(f"{path}: larger than the limit of {limit}; check the path, or split the file")
 
 
-def _decode(data: bytes, path: str | os.PathLike[str], errors: str) -> str:
-    encoding = next((name for marks, name in _ENCODINGS if data.startswith(marks)), "utf-8")
+def _decode(data: bytes, path: str | os.PathLike[str]) -> str:
     try:
-        text = data.decode(encoding, errors)
+        text: str = webencodings.decode(data, "utf-8", errors="strict")[0]  # a byte order mark selects UTF-16
     except UnicodeDecodeError as error:
-        line = data[: error.start].decode(encoding, "replace").count("\n") + 1
-        raise FileError(f"{path}:{line}: not valid {encoding.upper()}; save the file as UTF-8") from None
+        line = error.object.count(b"\n", 0, error.start) + 1
+        raise FileError(f"{path}:{line}: not valid {error.encoding.upper()}; save the file as UTF-8") from None
     if "\0" in text:
-        raise FileError(f"{path}: binary data, or UTF-16 without a byte order mark; save the file as UTF-8 text")
-    return text.lstrip("\ufeff").replace("\r\n", "\n").replace("\r", "\n")
+        raise FileError(f"{path}: binary data, UTF-32, or UTF-16 without a byte order mark; save the file as UTF-8")
+    return text.replace("\r\n", "\n").replace("\r", "\n")

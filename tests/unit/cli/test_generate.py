@@ -156,9 +156,8 @@ class TestScope:
             ("manifests/all.yml", f"a: {{{{ .Values.a }}}}\n---\n{TEXT}---\n".encode()),
             ("config/crds/all.json", json.dumps({"kind": "List", "items": [crd("webapps", "Cluster")]}).encode()),
             ("crd.yaml", TEXT.replace("\n", "\r\n").encode("utf-16")),
-            ("crd.yaml", f"# café\n{TEXT}".encode("latin-1")),
         ],
-        ids=["beside", "after a template", "in a list", "UTF-16", "Latin-1 comment"],
+        ids=["beside", "after a template", "in a list", "UTF-16"],
     )
     @pytest.mark.full(keep=2)
     def test_a_crd_file_gives_the_scope(self, generate, folder, path, content):

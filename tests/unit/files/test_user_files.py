@@ -15,7 +15,6 @@ ENCODINGS = {
     "utf-8-bom": lambda text: text.encode("utf-8-sig"),
     "utf-16-le": lambda text: codecs.BOM_UTF16_LE + text.encode("utf-16-le"),
     "utf-16-be": lambda text: codecs.BOM_UTF16_BE + text.encode("utf-16-be"),
-    "utf-32": lambda text: text.encode("utf-32"),
 }
 
 
@@ -49,7 +48,6 @@ def test_encodings_and_line_endings(file, encoding, newline):
         (b'{"a": 1}\n---\n{"b": 2}\n---\nc: 3', [{"a": 1}, {"b": 2}, {"c": 3}]),
         (b"{a: 1}", [{"a": 1}]),
         (b'{"a": "\\ud83d\\ude00"}', [{"a": "\U0001f600"}]),
-        (b"# caf\xe9\na: 1\n", [{"a": 1}]),
         ("\ufeffa: 1\n---\n\ufeffb: 2\n\ufeff---\nc: 3\n", [{"a": 1}, {"b": 2}, {"c": 3}]),
         ('\ufeff{"a": 1}\n\ufeff{"b": 2}\n', [{"a": 1}, {"b": 2}]),
     ],
@@ -62,7 +60,12 @@ def test_documents(file, content, documents):
     ("content", "message"),
     [
         (b"a: 1\nb: hunter2\xe9\n", ":2: not valid UTF-8; save"),
-        ("a: hunter2".encode("utf-16-le"), "without a byte order mark; save"),
+        (b"a: hunter2\n# caf\xe9\n", ":2: not valid UTF-8; save the file as UTF-8"),
+        ("a: hunter2".encode("utf-16")[:-1], ":1: not valid UTF-16-LE; save the file as UTF-8"),
+        ("a: hunter2".encode("utf-16-le"), "without a byte order mark; save the file as UTF-8"),
+        (codecs.BOM_UTF32_LE + "a: hunter2".encode("utf-32-le"), "save the file as UTF-8"),
+        (codecs.BOM_UTF32_BE + "a: hunter2".encode("utf-32-be"), "save the file as UTF-8"),
+        ("a: hunter2\0", "save the file as UTF-8"),
         ("a: 1\nb: hunter2\x1b\n", ":2: not YAML: it contains an invalid character"),
         ("a: 1\nb: !hunter2 x\n", ":2: not YAML: the tag is unknown"),
         ("a: 1\nb: !hunter2!x x\n", ":2: not YAML"),

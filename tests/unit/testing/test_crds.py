@@ -136,16 +136,20 @@ def test_unparsable_crd_is_logged_with_its_location(injector, caplog):
     assert "crd.yaml:" in record.getMessage()
 
 
-@pytest.mark.parametrize("encoding", ["utf-16", "utf-8-sig", "latin-1"])
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-8-sig"])
 @pytest.mark.full(keep=1)
-def test_a_crd_is_read_in_the_encodings_that_kubectl_reads(injector, encoding):
+def test_a_crd_file_may_have_a_byte_order_mark(injector, encoding):
     assert size(injector({"crd.yaml": f"# café\n{DEFINITION}".replace("\n", "\r\n").encode(encoding)})) == 3
 
 
 @pytest.mark.parametrize(
     "content",
-    [DEFINITION.encode("utf-16-le"), DEFINITION.replace("k8s.io/v1", "k8s.io/v1beta1")],
-    ids=["no-bom", "beta"],
+    [
+        DEFINITION.encode("utf-16-le"),
+        f"# café\n{DEFINITION}".encode("latin-1"),
+        DEFINITION.replace("k8s.io/v1", "k8s.io/v1beta1"),
+    ],
+    ids=["no-bom", "latin-1", "beta"],
 )
 def test_an_unusable_crd_is_not_skipped_silently(injector, caplog, content):
     assert size(injector({"crd.yaml": content})) is None

@@ -164,3 +164,10 @@ def test_a_dict_is_not_a_path(event_injector):
 def test_crds_beside_a_script_that_imports_its_handlers_are_found(event_injector, project, tmp_path):
     project({"main.py": "import webs.handlers", "webs/handlers.py": HANDLERS, "deploy/crd.yaml": DEFINITION})
     assert size(event_injector(tmp_path / "main.py")) == 3
+
+
+def test_a_named_directory_with_a_file_in_another_encoding_is_rejected(event_injector, project, tmp_path):
+    handlers = project({"deploy/crd.yaml": DEFINITION})
+    (tmp_path / "deploy" / "other.yaml").write_bytes(f"# café\n{DEFINITION}".encode("latin-1"))
+    with pytest.raises(ManifestError, match=r"other\.yaml:1: not valid UTF-8; save the file as UTF-8"):
+        event_injector(handlers, crds=tmp_path / "deploy")
