@@ -31,6 +31,7 @@ from opkit._core.reconcile.results import Result, failure, success
 from opkit._core.reconcile.retry import Retry
 from opkit._core.reconcile.triggers import DeleteReason, Trigger
 from opkit._crd.objects import Object
+from opkit._lazy_imports import make_imports_eager as _make_imports_eager
 from opkit._readiness import is_ready
 from opkit._registry.decorators import (
     delete,
@@ -197,3 +198,5 @@ __all__ = [
     "validate",
     "watch",
 ]
+
+_make_imports_eager()

@@ -4,6 +4,7 @@ import contextlib
 from collections.abc import Iterator
 
 from opkit._core.config.settings import Settings
+from opkit._lazy_imports import run_postponed_imports
 from opkit._registry.changes import Changes
 from opkit._registry.declarations.declarations import Declaration, KopfDeclaration, Mistake
 from opkit._registry.declarations.from_kopf import kopf_declarations
@@ -60,6 +61,7 @@ class Registry:
 
         `opkit run` and the test tools do this themselves for the files that they load.
         """
+        run_postponed_imports()
         known = {id(one.source.handler) for one in self._declarations if isinstance(one, KopfDeclaration)}
         self._declarations += [one for one in kopf_declarations() if id(one.source.handler) not in known]
 
@@ -69,6 +71,7 @@ class Registry:
 
         Raises `RegistrationError` with all problems. The method can be called again after more handlers are registered.
         """
+        run_postponed_imports()
         self._changes.uncompiled.clear()
         return compile_plan(self.declarations, self.mistakes, settings)
 

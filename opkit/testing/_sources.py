@@ -16,6 +16,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any
 
+from opkit._lazy_imports import run_postponed_imports
 from opkit._registry.declarations.declarations import KopfDeclaration
 from opkit._registry.loader import kopf_handlers
 from opkit._registry.loader.arguments import run
@@ -81,6 +82,7 @@ class HandlerModules:
         The modules see `start` as the time. Raises `LoadError` if loading fails, or `ValueError` if a module declares
         no handlers.
         """
+        run_postponed_imports()
         clock = WallClock(start)
         once = LoadOnce(load_once)
         if isinstance(handlers, Registry):
