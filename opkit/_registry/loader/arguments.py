@@ -16,6 +16,7 @@ from opkit._registry.loader.shadowing import shadows_imported_package
 from opkit._registry.loader.source_files import default_handlers_file, file_of, files_of
 from opkit._registry.registry import Registry
 from opkit.errors import Problem, StartupError
+lazy from opkit._registry.loader.imported import files_with_imports
 
 # The modules from the previous `load` call. They must be dropped first, or importing them again would register nothing.
 _last: Load | None = None
@@ -42,8 +43,8 @@ def load(paths: Iterable[str | os.PathLike[str]], modules: Iterable[str] = ()) -
 
 
 def loaded_files() -> list[str]:
-    """Return the user's files that the last `load` executed."""
-    return sorted({file for module in (_last.modules.values() if _last else ()) if (file := file_of(module))})
+    """Return the user's files that the last `load` executed, and those that they import lazily or in a function."""
+    return sorted(files_with_imports(_last.modules.values() if _last else ()))
 
 
 def forget_last() -> None:

@@ -1,4 +1,4 @@
-"""Find an operator's modules and declarations when a test has already imported them. Nothing is imported here."""
+"""Find an operator's modules by their import statements, and what they have declared. Nothing is imported here."""
 
 import ast
 import contextlib
@@ -7,11 +7,13 @@ import importlib.util
 import inspect
 import sys
 from collections.abc import Collection, Iterable, Iterator
+from importlib.machinery import ModuleSpec, PathFinder
+from pathlib import Path
 from types import ModuleType
 
 from opkit._registry.declarations.declarations import Declaration
 from opkit._registry.declarations.from_kopf import kopf_declarations
-from opkit._registry.loader.source_files import file_of, is_user_module, source_of
+from opkit._registry.loader.source_files import file_of, is_user_module, is_user_path, parsed, source_of
 from opkit._registry.registry import Registry, default_registry
 
 # A module that uses these imports dynamically, so all loaded modules of its package are included.
@@ -34,10 +36,46 @@ def reached(roots: Iterable[str]) -> dict[str, ModuleType]:
     return found
 
 
+def files_with_imports(modules: Collection[ModuleType]) -> set[str]:
+    """Return the files of these modules, and of the user modules that they may import later, transitively."""
+    files = {file for module in modules if (file := file_of(module))}
+    waiting = [name for module in modules for name in imports_of(module)]
+    seen = {""}
+    while waiting:
+        name = waiting.pop()
+        if name in seen:
+            continue
+        seen.add(name)
+        package = name.rpartition(".")[0]
+        waiting.append(package)
+        spec = _find(name)
+        if spec is not None and (file := spec.origin) and file.endswith(".py") and is_user_path(file):
+            files.add(file)
+            waiting += _imports_in(parsed(Path(file)), package if spec.submodule_search_locations is None else name)
+    return files
+
+
+def _find(name: str) -> ModuleSpec | None:
+    """Find a module. Unlike `importlib.util.find_spec`, this does not import its package."""
+    package, _, child = name.rpartition(".")
+    if not package:
+        try:
+            return importlib.util.find_spec(name)
+        except ValueError:  # a module without a spec, such as `__main__`
+            return None
+    parent = _find(package)
+    if parent is None or parent.submodule_search_locations is None:
+        return None
+    return PathFinder.find_spec(child, list(parent.submodule_search_locations))
+
+
 def imports_of(module: ModuleType) -> Iterator[str]:
     """Yield the names in a module's import statements. Some may not be modules."""
-    nodes, is_dynamic = _import_statements(source_of(module))
-    package = vars(module).get("__package__") or ""
+    return _imports_in(source_of(module), vars(module).get("__package__") or "")
+
+
+def _imports_in(tree: ast.Module, package: str) -> Iterator[str]:
+    nodes, is_dynamic = _import_statements(tree)
     if package and is_dynamic:
         yield from (name for name in list(sys.modules) if name.startswith(f"{package}."))
     for node in nodes:

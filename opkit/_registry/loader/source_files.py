@@ -70,11 +70,14 @@ def parsed(file: Path) -> ast.Module:
 
 def is_user_module(module: object) -> bool:
     """Return whether a module is user code: Python source outside opkit and installed libraries."""
-    # A virtual environment may be inside the project, and other environments may be on `sys.path`.
     places = _places(module)
-    return bool(places) and not any(
-        place.startswith((*LIBRARIES, OURS)) or not _INSTALLED.isdisjoint(Path(place).parts) for place in places
-    )
+    return bool(places) and all(map(is_user_path, places))
+
+
+def is_user_path(path: str) -> bool:
+    """Return whether an absolute path is outside opkit and installed libraries."""
+    # A virtual environment may be inside the project, and other environments may be on `sys.path`.
+    return not path.startswith((*LIBRARIES, OURS)) and _INSTALLED.isdisjoint(Path(path).parts)
 
 
 def is_inside(module: object, folder: Path) -> bool:

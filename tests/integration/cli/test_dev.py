@@ -208,6 +208,16 @@ def test_a_reload_creates_a_module_level_metric_again(develop):
         greeting.says("Good day you")
 
 
+def test_a_lazily_imported_module_is_reloaded(develop):
+    handlers = HANDLERS.replace("from words", "lazy from words")
+    project = develop({"handlers.py": handlers, "words.py": "HELLO = 'Hello'", "sample.yaml": SAMPLE})
+    kubeconfig = re.search(r"KUBECONFIG=(\S+)", project.said("KUBECONFIG="))[1]
+    with contextlib.closing(Greeting(kubeconfig)) as greeting:
+        greeting.says("Hello you")
+        (project.folder / "words.py").write_text("HELLO = 'Good day'")
+        greeting.says("Good day you")
+
+
 KOPF_CRD = yaml.safe_dump(permissive_crd("greetings", "Greeting", "example.com"))
 
 CONFIG_MAP = "{apiVersion: v1, kind: ConfigMap, metadata: {name: plain}}"

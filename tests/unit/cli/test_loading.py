@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from opkit._registry.loader import LoadError, load
+from opkit._registry.loader import LoadError, load, loaded_files
 
 HANDLERS = "import opkit\n@opkit.reconcile('{0}')\ndef {0}(body): ...\n"
 APPLES, PEARS = HANDLERS.format("apples"), HANDLERS.format("pears")
@@ -253,3 +253,20 @@ def test_injector_loads_and_restarts_a_file_that_imports_the_package_it_shadows(
     fruit = op.add("fruits", "apple")
     op.settle()
     assert op.get(fruit)["status"]["price"] == 4
+
+
+def test_the_files_include_the_modules_that_are_imported_later(write, folder):
+    write(
+        {"lib/deep/__init__.py": "raise RuntimeError"},
+        handlers="lazy import first, missing, json\nlazy from lib.deep import second\n"
+        + "def later():\n    import third\n"
+        + APPLES,
+        first="raise RuntimeError",
+        lib__deep__second="from . import fourth\nimport handlers",
+        lib__deep__fourth="not Python",
+        third="",
+        unused="",
+    )
+    load(["handlers.py"])
+    names = ["first", "handlers", "lib/deep/__init__", "lib/deep/fourth", "lib/deep/second", "third"]
+    assert loaded_files() == [str(folder / f"{name}.py") for name in names]
