@@ -5,12 +5,12 @@ Keyed lists, sets and defaults are left out on purpose. They would reject or cha
 such as one with a repeated environment variable, which is valid in a Pod.
 """
 
-import inspect
 from typing import Any
 
 from opkit._crd.go_types import go_fields, is_atomic
 from opkit._crd.library_objects import model_name
 from opkit._crd.markers import ATOMIC, JsonSchema, int_or_string
+from opkit._crd.model_types import own_annotations
 from opkit._crd.string_types import QUANTITY_PATTERN
 from opkit._kubemodel import types
 
@@ -39,7 +39,7 @@ def corrected(found: JsonSchema, cls: Any) -> JsonSchema:
     if model_name(cls) is None:
         return found
     library = [base for base in cls.__mro__ if model_name(base) is not None][-1]
-    declared = {name for base in cls.__mro__[: cls.__mro__.index(library)] for name in inspect.get_annotations(base)}
+    declared = {name for base in cls.__mro__[: cls.__mro__.index(library)] for name in own_annotations(base)}
     fields = go_fields(cls)
     properties = dict(found.get("properties", {}))
     for name, info in library.model_fields.items():

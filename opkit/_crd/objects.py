@@ -1,6 +1,5 @@
 """Define `Object`, the base class of typed custom resources. Fields such as `spec` are validated on first access."""
 
-import annotationlib
 import contextlib
 import copy
 import datetime
@@ -11,7 +10,7 @@ import json
 import sys
 import typing
 from collections.abc import Mapping
-from typing import Any, ClassVar, Protocol, TypeVar
+from typing import Any, ClassVar, Protocol
 
 from opkit._core.api.body import LEAVES, Body, Meta, Raw, clone, reference, without_nulls
 from opkit._core.api.resource import ResourceSelector
@@ -31,6 +30,7 @@ from opkit._crd.library_objects import (
     type_meta,
 )
 from opkit._crd.model_types import is_model as is_model
+from opkit._crd.model_types import own_annotations, substitute_type_vars, without_aliases
 from opkit._crd.status import DEFAULT_STATUS, read_proposed_status, read_status
 from opkit._crd.type_caches import cached_by_type
 from opkit._crd.write_back.foreign import as_stored, link_models
@@ -402,7 +402,7 @@ class ObjectField:
             found = typing.get_type_hints(holder, *self.scope, include_extras=True)[self.name]
         except NameError as error:
             raise TypeError(f"{self.name} is annotated with {error.name}, which is not defined") from None
-        return _substitute_type_vars(found, self._arguments)
+        return without_aliases(substitute_type_vars(found, self._arguments))
 
     @property
     def has_default(self) -> bool:
@@ -458,14 +458,6 @@ class ObjectField:
         if self.has_default and (value is None or (self.has_health and value == DEFAULT_STATUS)):
             return copy.deepcopy(self.default)
         return read_part(self.form, source, self.name, has_health=self.has_health)
-
-
-def _substitute_type_vars(annotation: Any, arguments: Mapping[Any, Any]) -> Any:
-    """Substitute the type variables in an annotation."""
-    if isinstance(annotation, TypeVar):
-        return arguments.get(annotation, annotation)
-    variables = () if isinstance(annotation, type) else getattr(annotation, "__parameters__", ())
-    return annotation[tuple(arguments.get(one, one) for one in variables)] if variables else annotation
 
 
 def read_part(type_: Any, source: BodySource, name: str, *, has_health: bool = False) -> Any:
@@ -551,7 +543,7 @@ def _selector_of_class(cls: type) -> ResourceSelector:
 
 def _annotations(cls: type) -> Mapping[str, Any]:
     """Return a class's own public instance annotations, unevaluated."""
-    found = annotationlib.get_annotations(cls, format=annotationlib.Format.FORWARDREF)
+    found = own_annotations(cls)
     return {name: one for name, one in found.items() if not name.startswith("_") and not _is_class_var(one)}
 
 

@@ -9,12 +9,12 @@ import asyncio
 import collections
 import contextlib
 import functools
-import inspect
 import math
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from typing import Any, Protocol
 
 from opkit._core.counters import BackendCounters
+from opkit._core.signatures import signature_of
 from opkit._core.timing.clock import Clock
 from opkit._leaderelection.leader_state import LeaderState, Period
 from opkit._logging import get_logger
@@ -114,7 +114,7 @@ class QueueClient:
         """
         self._backend = backend
         self._take: Callable[..., Awaitable[ClaimResult]] = backend.take
-        self.splits_priorities = "low_limit" in inspect.signature(backend.take).parameters
+        self.splits_priorities = "low_limit" in signature_of(backend.take).parameters
         """Whether the backend can be asked for each priority separately. A custom backend may lack that."""
         self._list_failed: Callable[[int], Awaitable[Sequence[Entry]]] | None = getattr(backend, "failed_entries", None)
         self.lists_failures = self._list_failed is not None

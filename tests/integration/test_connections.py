@@ -2,6 +2,7 @@
 
 import asyncio
 import functools
+from typing import TYPE_CHECKING
 
 import kopf
 import pytest
@@ -9,8 +10,11 @@ import pytest
 import opkit
 from opkit._apiserver.http.embedded import embedded_server
 
+if TYPE_CHECKING:
+    from opkit import Settings
 
-def login(settings, logger, **_):
+
+def login(settings: Settings, logger, **_):
     return kopf.ConnectionInfo(server=settings, token=logger)
 
 

@@ -14,6 +14,7 @@ import kopf
 from opkit._client.auth.connection_info import Infos
 from opkit._client.auth.credential_cache import LoadedCredentials
 from opkit._client.transport import kopf_adapter
+from opkit._core.signatures import signature_of
 from opkit.errors import CredentialsError
 
 
@@ -23,7 +24,7 @@ def dropping_unknown_arguments(function: Callable[..., Any]) -> Callable[..., An
 
     kopf passes all of its arguments, and so would require the handler to have `**kwargs`.
     """
-    parameters = inspect.signature(function).parameters.values()
+    parameters = signature_of(function).parameters.values()
     if any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters):
         return function
     names = {parameter.name for parameter in parameters}

@@ -9,7 +9,6 @@ import enum
 import functools
 import math
 import os
-import types
 import typing
 from collections.abc import Mapping
 from typing import Any
@@ -248,7 +247,7 @@ _TYPE_NAMES = {int: "an integer", float: "a number", bool: "true or false", str:
 
 def _check_type(name: str, value: Any, wanted: Any) -> None:
     """Raise `TypeError` for a value of the wrong type, such as a string for a number."""
-    is_union = typing.get_origin(wanted) in (typing.Union, types.UnionType)
+    is_union = typing.get_origin(wanted) is typing.Union
     kinds = typing.get_args(wanted) if is_union else (wanted,)
     # A user's subclass may have generic fields such as `list[str]`, which `isinstance` can't check.
     if Any in kinds or any(typing.get_origin(kind) is not None for kind in kinds):

@@ -1,10 +1,11 @@
 """Read a handler's parameters, and find those that `functools.partial` has bound, which opkit must not fill."""
 
-import annotationlib
 import functools
 import inspect
 from collections.abc import Callable
 from typing import Any
+
+from opkit._core.signatures import signature_of
 
 
 def bound_names(function: Any) -> frozenset[str]:
@@ -50,6 +51,6 @@ def _with_call_method(function: Callable[..., Any]) -> Callable[..., Any]:
 def parameters_of(function: Callable[..., Any]) -> list[inspect.Parameter] | None:
     """Return the parameters of a function, or `None` if it has no readable signature."""
     try:
-        return list(inspect.signature(function, annotation_format=annotationlib.Format.FORWARDREF).parameters.values())
+        return list(signature_of(function).parameters.values())
     except TypeError, ValueError:
         return None

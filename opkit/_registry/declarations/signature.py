@@ -16,7 +16,9 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 lazy import difflib
 
+from opkit._core.signatures import signature_of
 from opkit._crd.library_objects import is_typed_model, model_name, model_resource, version_problem
+from opkit._crd.model_types import without_aliases
 from opkit._crd.objects import Object, is_model
 from opkit._logging import get_logger
 from opkit._registry.declarations.arguments import ARGUMENTS, ArgumentGroup, names
@@ -57,16 +59,17 @@ def client_library(annotation: Any) -> tuple[str | None, str | None]:
 
 def evaluated(annotation: Any, function: Any, local: Mapping[str, Any]) -> Any:
     """
-    Evaluate a string annotation, or return the string if that fails.
+    Evaluate a string annotation and `type` aliases. What can't be evaluated is returned as a string.
 
     `local` holds the variables of the enclosing function, if any.
     """
+    annotation = without_aliases(annotation)
     text = getattr(annotation, "__forward_arg__", annotation)
     if not isinstance(text, str):
         return annotation
     try:
         # Evaluate in the user's module, as `inspect.signature(eval_str=True)` does.
-        return eval(text, getattr(inspect.unwrap(function), "__globals__", {}), dict(local))
+        return without_aliases(eval(text, getattr(inspect.unwrap(function), "__globals__", {}), dict(local)))
     except Exception:
         # Annotations need not be valid at runtime, for example with imports under TYPE_CHECKING. Fall back to the name.
         return text
@@ -74,15 +77,14 @@ def evaluated(annotation: Any, function: Any, local: Mapping[str, Any]) -> Any:
 
 def alternatives(annotation: Any, function: Any, local: Mapping[str, Any], depth: int = 0) -> list[Any]:
     """Return the types that an annotation of a function allows, looking through strings, aliases and unions."""
+    annotation = without_aliases(annotation)
     origin = typing.get_origin(annotation)
     if isinstance(annotation, str | typing.ForwardRef):
         inner = [evaluated(annotation, [*_layers(function)][-1] if function is not None else None, local)]
-    elif origin in (typing.Union, types.UnionType):
+    elif origin is typing.Union:
         inner = list(typing.get_args(annotation))
     elif origin is typing.Annotated:
         inner = [typing.get_args(annotation)[0]]
-    elif type(annotation).__name__ == "TypeAliasType":
-        inner = [evaluated("alias.__value__", None, {"alias": annotation})]  # it may use an undefined name
     else:
         return [annotation]
     if inner == [annotation] or depth == _MAX_NESTING:
@@ -95,7 +97,7 @@ def _union_members(annotation: Any) -> list[Any]:
     origin = typing.get_origin(annotation)
     if origin is typing.Annotated:
         return _union_members(typing.get_args(annotation)[0])
-    if origin in (typing.Union, types.UnionType):
+    if origin is typing.Union:
         return list(typing.get_args(annotation))
     if isinstance(annotation, str):
         return [part.strip() for part in re.split(r"[|\[\],]", annotation)]
@@ -293,7 +295,7 @@ def _reject_other_model(wanted: Any, cls: type[Object], part: str) -> None:
 
 def _without_none(annotation: Any) -> tuple[Any, bool]:
     """Remove `| None` from an annotation, and return the rest and whether it was present."""
-    if typing.get_origin(annotation) in (typing.Union, types.UnionType):
+    if typing.get_origin(annotation) is typing.Union:
         others = [one for one in typing.get_args(annotation) if one is not type(None)]
         if len(others) == 1:
             return others[0], True
@@ -494,7 +496,7 @@ def filter_problems(part: FunctionFilter) -> list[str]:
         what = "async" if wraps_async(function) else _unsupported_kind(function)
         return [f"the filter {name} is {what}; filters must be synchronous functions"]
     try:
-        signature = inspect.signature(function)
+        signature = signature_of(function)
     except TypeError, ValueError:
         return []  # a builtin without a signature; errors appear when it is called
     counts = {FilterKind.UPDATE: (2,), FilterKind.DELETE: (1, 2)}.get(part.kind, (1,))

@@ -10,6 +10,8 @@ import os
 from collections.abc import Callable, Iterator
 from typing import Any
 
+from opkit._core.signatures import signature_of
+
 
 class FilterKind(enum.StrEnum):
     """
@@ -297,7 +299,7 @@ def _positional_arguments(kind: FilterKind, function: Callable[..., Any]) -> int
     if kind is not FilterKind.DELETE:
         return 1
     try:
-        parameters = inspect.signature(function).parameters.values()
+        parameters = signature_of(function).parameters.values()
     except TypeError, ValueError:
         return 1  # a builtin without a signature gets only the body
     if any(parameter.kind is parameter.VAR_POSITIONAL for parameter in parameters):

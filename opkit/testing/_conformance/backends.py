@@ -7,7 +7,6 @@ The tests use the real clock of the queue's database, and their assertions allow
 
 import asyncio
 import contextlib
-import inspect
 import random
 import time
 import uuid
@@ -16,6 +15,7 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import Any
 
 from opkit._core.reconcile.triggers import Trigger
+from opkit._core.signatures import signature_of
 from opkit.queue import Request
 from opkit.shared_queue import Claim, Completion, Counts, Entry, EntryKey, QueueBackend, merge_entries
 
@@ -556,7 +556,7 @@ class QueueBackendConformance(HoldConformance, HistoryConformance):
         """
         Check that `take`, if it has the optional `low_limit`, claims that many low-priority items, oldest first.
         """
-        if "low_limit" not in inspect.signature(other.take).parameters:
+        if "low_limit" not in signature_of(other.take).parameters:
             return
         take_split: Callable[..., Awaitable[Any]] = other.take
 
