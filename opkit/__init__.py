@@ -6,17 +6,25 @@ Write Kubernetes operators as plain, decorated Python functions.
         patch.status["title"] = spec["title"]
 
 Start the operator with `opkit run handlers.py`, and test it with `opkit.testing`. Modules whose names start with an
-underscore are private. Importing this package loads no event loop, API client or server.
+underscore are private. Each name is imported when it is first used.
 """
 
-from opkit import filter, schema
-from opkit._core.api.body import Body, Meta
-from opkit._core.api.children import CreateOnly, Recreated, Retained, create_only, recreate, retain
-from opkit._core.api.conditions import Condition, Conditions
-from opkit._core.api.resource import Resource
-from opkit._core.api.select import Select, select
-from opkit._core.api.watch import Watch, watch
-from opkit._core.config.settings import (
+from opkit._lazy_imports import make_imports_eager as _make_imports_eager
+from opkit._version import __version__ as __version__
+lazy from opkit import errors as errors
+lazy from opkit import filter, schema
+lazy from opkit import metrics as metrics
+lazy from opkit import observer as observer
+lazy from opkit import queue as queue
+lazy from opkit import settings as settings
+lazy from opkit import shared_queue as shared_queue
+lazy from opkit._core.api.body import Body, Meta
+lazy from opkit._core.api.children import CreateOnly, Recreated, Retained, create_only, recreate, retain
+lazy from opkit._core.api.conditions import Condition, Conditions
+lazy from opkit._core.api.resource import Resource
+lazy from opkit._core.api.select import Select, select
+lazy from opkit._core.api.watch import Watch, watch
+lazy from opkit._core.config.settings import (
     ConflictStrategy,
     LeaderElectionMode,
     OnLeave,
@@ -27,13 +35,18 @@ from opkit._core.config.settings import (
     Settings,
     WatchStrategy,
 )
-from opkit._core.reconcile.results import Result, failure, success
-from opkit._core.reconcile.retry import Retry
-from opkit._core.reconcile.triggers import DeleteReason, Trigger
-from opkit._crd.objects import Object
-from opkit._lazy_imports import make_imports_eager as _make_imports_eager
-from opkit._readiness import is_ready
-from opkit._registry.decorators import (
+lazy from opkit._core.reconcile.results import Result, failure, success
+lazy from opkit._core.reconcile.retry import Retry
+lazy from opkit._core.reconcile.triggers import DeleteReason, Trigger
+lazy from opkit._crd.columns import Column, Scale, column, scale
+lazy from opkit._crd.objects import Object
+lazy from opkit._files.manifests import load_manifests
+lazy from opkit._leaderelection.custom import Elector, LeadershipHandle
+lazy from opkit._leaderelection.leadership import Leadership
+lazy from opkit._leaderelection.pod_identity import PodIdentity
+lazy from opkit._leaderelection.shard_ownership import Sharder, Shards
+lazy from opkit._readiness import is_ready
+lazy from opkit._registry.decorators import (
     delete,
     finalizer,
     login,
@@ -48,11 +61,16 @@ from opkit._registry.decorators import (
     startup,
     use_defaults,
 )
-from opkit._registry.plan.plan import Plan
-from opkit._registry.registry import Registry
-from opkit._registry.webhook_decorators import convert, mutate, validate
-from opkit._version import __version__ as __version__
-from opkit.errors import (
+lazy from opkit._registry.plan.plan import Plan
+lazy from opkit._registry.registry import Registry
+lazy from opkit._registry.webhook_decorators import convert, mutate, validate
+lazy from opkit._runtime.handlers.blocking_cluster import BlockingCluster
+lazy from opkit._runtime.handlers.cluster import Cluster
+lazy from opkit._runtime.handlers.external import BlockingExternal, External
+lazy from opkit._runtime.handlers.patch import Patch
+lazy from opkit._runtime.handlers.values import Event, Memo, Requeue, Secondary, Stopping, UserInfo
+lazy from opkit._runtime.operator import Operator, OperatorStatistics, Pending
+lazy from opkit.errors import (
     AlreadyExists,
     AlreadyOwned,
     ApiError,
@@ -77,24 +95,6 @@ from opkit.errors import (
     TooManyRequests,
     Unreachable,
 )
-lazy from opkit import errors as errors
-lazy from opkit import metrics as metrics
-lazy from opkit import observer as observer
-lazy from opkit import queue as queue
-lazy from opkit import settings as settings
-lazy from opkit import shared_queue as shared_queue
-lazy from opkit._crd.columns import Column, Scale, column, scale
-lazy from opkit._files.manifests import load_manifests
-lazy from opkit._leaderelection.custom import Elector, LeadershipHandle
-lazy from opkit._leaderelection.leadership import Leadership
-lazy from opkit._leaderelection.pod_identity import PodIdentity
-lazy from opkit._leaderelection.shard_ownership import Sharder, Shards
-lazy from opkit._runtime.handlers.blocking_cluster import BlockingCluster
-lazy from opkit._runtime.handlers.cluster import Cluster
-lazy from opkit._runtime.handlers.external import BlockingExternal, External
-lazy from opkit._runtime.handlers.patch import Patch
-lazy from opkit._runtime.handlers.values import Event, Memo, Requeue, Secondary, Stopping, UserInfo
-lazy from opkit._runtime.operator import Operator, OperatorStatistics, Pending
 
 __all__ = [
     "AlreadyExists",

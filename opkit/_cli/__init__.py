@@ -5,19 +5,19 @@ Each command is in the module of the same name. That module is imported only whe
 version` does not have to load the API client.
 """
 
-import difflib
 import functools
 import gc
 import importlib
 import sys
 from collections.abc import Sequence
 from typing import Any
+lazy import difflib
 
 import click
 
-from opkit import _kopf_version as kopf_version
 from opkit._cli.output import WHOLE_PROCESS, echo
-from opkit.errors import StartupError
+lazy from opkit import _kopf_version as kopf_version
+lazy from opkit.errors import StartupError
 
 _COMMANDS = {
     "init": "Create a new operator project.",

@@ -16,7 +16,7 @@ def test_public_names_match_dunder_all():
 
 @pytest.mark.full(keep=2)
 @pytest.mark.rule("10.10")
-@pytest.mark.parametrize("module", ["opkit", "opkit._registry.plan.compiler", "opkit._registry.plan.printing"])
+@pytest.mark.parametrize("module", ["opkit.filter", "opkit._registry.plan.compiler", "opkit._registry.plan.printing"])
 def test_import_loads_no_event_loop_client_or_test_tool(module):
     heavy = ["asyncio", "aiohttp", "kopf", "click", "pytest", "yaml", "kubernetes", "pykube", "pydantic", "re2", "cel"]
     script = f"import sys, {module}; print(*sorted(set({heavy!r}) & set(sys.modules)))"
