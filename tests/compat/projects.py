@@ -25,6 +25,18 @@ def generate_chart(project, *options):
     return run_module("opkit", "generate", "helm", "--out=chart", *OPTIONS[project.name], *options, cwd=project)
 
 
+def upgrade_python(project):
+    """Take the step in docs/upgrading.md for the Dockerfile of a release's project."""
+    dockerfile = project / "Dockerfile"
+    dockerfile.write_text(dockerfile.read_text().replace("python:3.13-slim", "python:3.15-slim"))
+
+
+def copy_upgraded(project, target):
+    """Return a copy of a recorded project, after the upgrade steps."""
+    upgrade_python(shutil.copytree(project, target))
+    return target
+
+
 def record_projects(folder, scratch):
     """Write each project into `folder`, without its wheel of opkit."""
     for name in OPTIONS:

@@ -6,7 +6,7 @@ from pathlib import Path
 from opkit._cli.failure import Failure
 from opkit._cli.output import write, write_lines
 from opkit._core.safe_text import escape_line
-from opkit._generate.image import dockerignore, ignore_rules, python_version
+from opkit._generate.image import dockerignore, ignore_rules
 from opkit._generate.image.image import BuildContext, Image
 from opkit._generate.image.image_notes import absolute_wheel_notes, leftover_notes, unused_lock_notes
 from opkit._generate.image.opkit_source import OpkitSource
@@ -81,7 +81,6 @@ def _review_new_dockerfile(source: BuildContext, image: Image) -> None:
 def review_image(source: BuildContext) -> None:
     """Print the notes on the Dockerfile and the .dockerignore that the project has now."""
     notes = [
-        *python_version.base_image_notes(source.folder),
         *unused_lock_notes(source.folder),
         *absolute_wheel_notes(source.folder),
         *leftover_notes(source),

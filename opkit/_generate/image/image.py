@@ -12,11 +12,10 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from opkit._generate.deployment_options.installation import Certificates, Installation
-from opkit._generate.image import layout_notes
+from opkit._generate.image import layout_notes, python_version
 from opkit._generate.image.install_steps import HOME, Contents, steps_for
 from opkit._generate.image.opkit_source import OpkitSource
 from opkit._generate.image.project_layout import Layout, Project
-from opkit._generate.image.python_version import PythonRequirements
 from opkit._generate.image.requirements import PROJECT
 from opkit._registry.plan.plan import Plan
 from opkit.errors import OpkitError
@@ -102,7 +101,7 @@ class Image:
         """Return the contents of the Dockerfile. Raises `OpkitError`."""
         steps = steps_for(self._contents)
         return _DOCKERFILE.format(
-            python=PythonRequirements(self._source.folder).choose(),
+            python=python_version.choose(self._source.folder),
             home=HOME,
             first_stage="".join(f"{line}\n" for line in steps.first_stage),
             build="\n".join(steps.build),

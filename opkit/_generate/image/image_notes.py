@@ -10,10 +10,10 @@ lazy from packaging.version import InvalidVersion, Version
 
 from opkit import _kopf_version as kopf_version
 from opkit._generate.deployment_options.installation import Certificates, Installation
+from opkit._generate.image import python_version
 from opkit._generate.image.image import BuildContext, uses_kubernetes_models
 from opkit._generate.image.opkit_source import VENDOR
 from opkit._generate.image.project_layout import Project
-from opkit._generate.image.python_version import DEFAULT, PythonRequirements
 from opkit._generate.image.requirements import (
     POETRY_LOCK,
     PROJECT,
@@ -149,9 +149,9 @@ def _wheels_in(project: Path) -> list[Path]:
 def kopf_pin_notes(source: BuildContext, kept: Path | None) -> Iterator[str]:
     """Yield a line if the project excludes every supported kopf, and one if the Dockerfile `kept` would accept that."""
     file = dependency_file(source.folder)
-    python = DEFAULT
-    with contextlib.suppress(OpkitError):  # an error only if a Dockerfile is generated
-        python = PythonRequirements(source.folder).choose()
+    python = python_version.OLDEST
+    with contextlib.suppress(OpkitError):  # an error only where the image's Python matters
+        python = python_version.choose(source.folder)
     if file is None or (conflict := kopf_conflict(file, python)) is None:
         return
     needed = kopf_version.REQUIREMENT

@@ -3,12 +3,11 @@
 from collections.abc import Iterator
 from pathlib import Path
 
-from opkit._generate.image import git_version
+from opkit._generate.image import git_version, python_version
 from opkit._generate.image.install_steps import Contents
 from opkit._generate.image.lock_files import conflicts, opkit_requirements, without_wheel
 from opkit._generate.image.opkit_source import OpkitSource
 from opkit._generate.image.project_layout import Layout, Project
-from opkit._generate.image.python_version import PythonRequirements
 from opkit._generate.image.requirements import (
     POETRY_LOCK,
     PROJECT,
@@ -196,7 +195,7 @@ def _unreadable_packages(project: Project) -> Iterator[str]:
 
 
 def _missing_wheels(project: Project) -> Iterator[str]:
-    python = PythonRequirements(project.folder).choose()
+    python = python_version.choose(project.folder)
     if names := without_wheel(project.locked, python):
         yield (
             f"{project.file} has no wheel of {', '.join(names)} for Python {python}, and the base image has no "

@@ -69,7 +69,7 @@ def conflicts(packages: Sequence[LockedPackage], extras: Collection[str]) -> dic
 
 
 def without_wheel(packages: Iterable[LockedPackage], python: str) -> list[str]:
-    """Return the names of the main packages that have wheels, but none for a Python such as 3.13."""
+    """Return the names of the main packages that have wheels, but none for a Python such as 3.15."""
     version = (3, int(python.split(".")[1]))
     tags = (*cpython_tags(version, [f"cp3{version[1]}"], ["any"]), *compatible_tags(version, platforms=["any"]))
     accepted = {(tag.interpreter, tag.abi) for tag in tags}

@@ -5,7 +5,7 @@ import os
 import pytest
 
 from tests.compat import run_module
-from tests.compat.projects import check_upgrade, read_manifests
+from tests.compat.projects import check_upgrade, read_manifests, upgrade_python
 
 
 @pytest.fixture(scope="module", params=[[], ["--plain"]], ids=["typed", "plain"])
@@ -26,5 +26,8 @@ def test_it_reconciles_its_sample(project):
 
 def test_new_manifests_can_replace_the_deployed_ones(project):
     before = read_manifests(project)
+    with pytest.raises(AssertionError, match=r"change 3\.13 to 3\.15 in `ARG PYTHON=python:3\.13-slim`"):
+        run_module("opkit", "generate", "--out=config", cwd=project)
+    upgrade_python(project)
     run_module("opkit", "generate", "--out=config", cwd=project)
     check_upgrade(before, read_manifests(project))

@@ -1,13 +1,12 @@
 """Check that a regenerated chart can upgrade an installation of a release's chart."""
 
 import os
-import shutil
 import subprocess
 
 import pytest
 
 from tests.compat import each_release_with
-from tests.compat.projects import OPTIONS, check_upgrade, generate_chart, parse_manifests
+from tests.compat.projects import OPTIONS, check_upgrade, copy_upgraded, generate_chart, parse_manifests
 from tests.e2e import requirements
 
 pytestmark = each_release_with("generated")
@@ -23,7 +22,7 @@ def render(project, name):
 @pytest.mark.parametrize("edit", ["", "# edited\n"], ids=["new values", "kept values"])
 @pytest.mark.full(keep=2)
 def test_a_regenerated_chart_can_replace_the_installed_one(release, tmp_path, variant, edit):
-    project = shutil.copytree(release / "generated" / variant, tmp_path / variant)
+    project = copy_upgraded(release / "generated" / variant, tmp_path / variant)
     # A release with the chart's name has shorter object names.
     installed = {name: render(project, name) for name in ("shop", "shopoperator-operator")}
     with (project / "chart/values.yaml").open("a") as values:

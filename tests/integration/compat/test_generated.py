@@ -1,12 +1,17 @@
 """Check that the manifests and charts of a release can be generated again, and that a user's files stay."""
 
-import shutil
-
 import pytest
 import yaml
 
 from tests.compat import each_release_with
-from tests.compat.projects import OPTIONS, check_upgrade, generate_chart, generate_manifests, read_manifests
+from tests.compat.projects import (
+    OPTIONS,
+    check_upgrade,
+    copy_upgraded,
+    generate_chart,
+    generate_manifests,
+    read_manifests,
+)
 
 pytestmark = each_release_with("generated")
 
@@ -15,7 +20,7 @@ IMAGE = "--image=example.com/shop:upgraded"
 
 @pytest.fixture(params=OPTIONS)
 def project(release, request, tmp_path):
-    return shutil.copytree(release / "generated" / request.param, tmp_path / request.param)
+    return copy_upgraded(release / "generated" / request.param, tmp_path / request.param)
 
 
 def append(path, text):

@@ -67,49 +67,139 @@ def with_poetry(python):
     return {"pyproject.toml": f'[tool.poetry.dependencies]\npython = "{python}"'}
 
 
+def test_the_image_can_load_handlers_that_need_python_3_15(write, folder, opkit_command):
+    write({}, handlers=f"lazy import json\n{HANDLERS}")
+    assert opkit_command("generate", "dockerfile").exit_code == 0
+    assert re.findall(r"python:\S+", (folder / "Dockerfile").read_text()) == ["python:3.15-slim"]
+
+
 @pytest.mark.parametrize(
     ("files", "python"),
     [
-        (requiring(">=3.14"), "3.14"),
-        (requiring(">=3.9"), "3.13"),
-        (requiring("~=3.11"), "3.13"),
-        (requiring(">=3.13.2"), "3.13"),
-        (requiring(">=3.9, <3.13"), "3.12"),
-        (requiring("==3.12.*"), "3.12"),
-        (requiring("~=3.11.4"), "3.11"),
-        (requiring("==3.12.4"), "3.12.4"),
-        (requiring(">=3.13,<3.13.5"), "3.13.4"),
-        (with_poetry("^3.11"), "3.13"),
-        (with_poetry("*"), "3.13"),
-        (with_poetry("3.12"), "3.12"),
-        (with_poetry(">= 3.9 < 3.12"), "3.11"),
-        (with_poetry("~3.9 || ~3.12"), "3.12"),
-        ({"setup.cfg": "[options]\npython_requires = <3.13"}, "3.12"),
-        ({**requiring(">=3.14"), "requirements.txt": ""}, "3.14"),
-        ({**requiring(">=3.11"), "uv.lock": 'requires-python = ">=3.14"'}, "3.14"),
-        ({**requiring(">=3.13"), ".python-version": "3.12"}, "3.13"),
-        ({".python-version": "3.9"}, "3.13"),
-        ({".python-version": "# 3.11\ncpython@3.12.4\n"}, "3.12"),
+        (requiring(">=3.11"), "3.15"),
+        (requiring(">=3.16"), "3.16"),
+        (requiring("==3.15.1"), "3.15.1"),
+        ({".python-version": "3.12"}, "3.15"),
+        (requiring("~=3.11"), "3.15"),
+        (requiring(">=3.15.2"), "3.15"),
+        (requiring(">=3.11, <3.17"), "3.15"),
+        (requiring("~=3.16.2"), "3.16"),
+        (requiring("==3.16.*"), "3.16"),
+        (requiring(">=3.15,<3.15.5"), "3.15.0"),
+        (with_poetry("^3.11"), "3.15"),
+        (with_poetry("*"), "3.15"),
+        (with_poetry("3.16"), "3.16"),
+        (with_poetry("~3.12 || ~3.17 || ~3.16"), "3.16"),
+        ({"setup.cfg": "[options]\npython_requires = >=3.16"}, "3.16"),
+        ({**requiring(">=3.16"), "requirements.txt": ""}, "3.16"),
+        ({**requiring(">=3.11"), "uv.lock": 'requires-python = ">=3.16"'}, "3.16"),
+        ({**requiring("<3.16"), ".python-version": "3.16"}, "3.15"),
+        ({".python-version": "# 3.17\ncpython@3.16.4\n"}, "3.16"),
+        ({".python-version": "3.14\n3.16\n"}, "3.15"),
     ],
 )
 @pytest.mark.full(keep=4)
-def test_the_project_accepts_the_images_python(dockerfile, files, python):
+def test_the_image_has_a_newer_python_only_if_the_project_asks_for_it(dockerfile, files, python):
     assert f"ARG PYTHON=python:{python}-slim" in dockerfile(files)
 
 
-@pytest.mark.parametrize(("python", "error"), [("<3.11", "opkit needs 3.11"), ("3.12", "is not a version range")])
-def test_an_unusable_python_requirement_fails_only_a_new_dockerfile(write, folder, opkit_command, python, error):
-    write(requiring(python), handlers=HANDLERS)
-    result = opkit_command("generate", "--out=config")
-    assert result.exit_code == 1 and error in result.stderr and not (folder / "config").exists()
-    write({"Dockerfile": "ARG PYTHON=python:3.13-slim"})
+@pytest.fixture
+def refusal(write, folder, opkit_command):
+    """Return the error of `opkit generate`, after checking that it has changed no file."""
+
+    def contents():
+        return {path: path.read_bytes() for path in folder.rglob("*") if path.is_file() and path.suffix != ".pyc"}
+
+    def refusal(files, *words):
+        write(files, handlers=HANDLERS)
+        before = contents()
+        result = opkit_command("generate", *(words or ["--out=config"]))
+        assert result.exit_code == 1 and not result.stdout and contents() == before
+        return result.stderr
+
+    return refusal
+
+
+@pytest.mark.parametrize(
+    ("files", "cause"),
+    [
+        (requiring(">=3.11,<3.15"), 'requires-python in pyproject.toml is ">=3.11,<3.15"'),
+        ({**requiring("<3.14"), "Dockerfile": "FROM python:3.13"}, 'requires-python in pyproject.toml is "<3.14"'),
+        (requiring("!=3.15.*"), 'requires-python in pyproject.toml is "!=3.15.*"'),
+        (with_poetry(">= 3.9 < 3.12"), 'python in pyproject.toml is ">= 3.9,< 3.12"'),
+        ({**requiring(">=3.11"), "uv.lock": 'requires-python = "==3.12.*"'}, 'in uv.lock is "==3.12.*"'),
+        ({"setup.cfg": "[options]\npython_requires = <3.13"}, 'python_requires in setup.cfg is "<3.13"'),
+    ],
+)
+@pytest.mark.full(keep=2)
+def test_a_project_that_excludes_python_3_15_is_an_error(refusal, files, cause):
+    assert f"{cause}; allow 3.15 there" in refusal(files)
+
+
+def test_an_invalid_python_requirement_is_an_error(refusal):
+    assert 'requires-python in pyproject.toml is not a version range: "3.15"' in refusal(requiring("3.15"))
+
+
+OLD_DOCKERFILE = "ARG PYTHON=python:3.13-slim\nFROM ${PYTHON} AS build\nFROM ${PYTHON}\n"
+
+
+@pytest.mark.parametrize(
+    ("text", "fix"),
+    [
+        (OLD_DOCKERFILE, "3.13 to 3.15 in `ARG PYTHON=python:3.13-slim`, or"),
+        ("FROM python:3.12 AS a\nFROM python:3.12-slim", "in `FROM python:3.12 AS a` and `FROM python:3.12-slim`"),
+        ("from python:3.9.18\r\nuser 1\r\n", "3.9.18 to 3.15 in `from python:3.9.18`"),
+        ("FROM --platform=linux/amd64 \\\n  example.com:5000/library/python:3.14-slim", "3.14 to 3.15"),
+        ("FROM python:3.12-slim@sha256:0a1b", "and update the digest"),
+        ('ARG V="3.12"\nFROM python:$V-slim AS base\nARG V=3.15\nFROM node AS ui\nFROM base', 'in `ARG V="3.12"`'),
+        ("FROM python:3.12\nRUN python <<END\nfrom os import path\nEND", "in `FROM python:3.12`"),
+    ],
+)
+@pytest.mark.full(keep=2)
+def test_a_dockerfile_with_an_older_python_is_an_error(refusal, text, fix):
+    error = refusal({"Dockerfile": text})
+    assert "opkit needs 3.15 or newer" in error and fix in error
+
+
+def test_a_dockerfile_with_a_python_that_the_project_excludes_is_an_error(refusal):
+    error = refusal({**requiring(">=3.16"), "Dockerfile": "FROM python:3.15-slim"})
+    assert 'pyproject.toml is ">=3.16"; change 3.15 to 3.16 in `FROM python:3.15-slim`' in error
+
+
+@pytest.mark.parametrize("words", ["all", "--force", "--check --force", "helm --out=chart --force"])
+def test_an_older_python_fails_each_command_that_generates_the_whole_operator(refusal, words):
+    assert "has Python 3.13" in refusal({"Dockerfile": OLD_DOCKERFILE}, *words.split())
+
+
+@pytest.mark.parametrize("words", ["crd", "rbac --out=config", "dockerfile --out=- --force"])
+def test_an_older_python_does_not_fail_a_single_part(write, folder, opkit_command, words):
+    write({"Dockerfile": OLD_DOCKERFILE}, handlers=HANDLERS)
+    assert opkit_command("generate", *words.split()).exit_code == 0
+    assert (folder / "Dockerfile").read_text() == OLD_DOCKERFILE
+
+
+@pytest.mark.parametrize("words", ["dockerfile", "--out=config"])
+def test_force_replaces_a_dockerfile_with_an_older_python(write, opkit_command, words):
+    write({"Dockerfile": OLD_DOCKERFILE}, handlers=HANDLERS)
+    assert opkit_command("generate", words, "--force").exit_code == 0
     assert opkit_command("generate", "--out=config").exit_code == 0
 
 
-def test_an_existing_dockerfile_with_another_python_is_reported(write, opkit_command):
-    write({**requiring(">=3.14"), "Dockerfile": "ARG PYTHON=python:3.13-slim"}, handlers=HANDLERS)
-    assert "ARG PYTHON to 3.14" in opkit_command("generate", "--out=config").stderr
-    assert "ARG PYTHON" not in opkit_command("generate", "--out=config", "--force").stderr
+@pytest.mark.parametrize(
+    "text",
+    [
+        "FROM python:3.12 AS docs\n# FROM python:3.12\nFROM python:3.15-slim",
+        "FROM python:3.12 AS docs\nFROM debian:13",
+        "FROM python:3.16-alpine3.12",
+        "FROM python:3-slim",
+        "FROM example.com/our-python:3.1",
+        "ARG BASE\nFROM ${BASE}",
+    ],
+)
+@pytest.mark.full(keep=2)
+def test_a_dockerfile_passes_if_its_python_is_new_enough_or_unknown(write, opkit_command, text):
+    write({**requiring(">=3.11"), "Dockerfile": text}, handlers=HANDLERS)
+    assert opkit_command("generate", "--out=config").exit_code == 0
 
 
 @pytest.mark.parametrize(("path", "check"), [("lib", '"lock", "--check"'), ("../lib", '"--check", "--excludes"')])

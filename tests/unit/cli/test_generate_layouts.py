@@ -102,19 +102,21 @@ UP_TO_312 = "cp311-cp311-manylinux_2_17_x86_64 cp312-cp312-manylinux_2_17_x86_64
 
 @pytest.mark.parametrize("tool", ["poetry", "uv"])
 @pytest.mark.parametrize(
-    ("versions", "python"),
+    ("versions", "is_missing"),
     [
-        ([UP_TO_312], "3.12"),
-        ([f"{UP_TO_312} cp313-cp313-win_amd64 cp313-cp313t-manylinux_2_17_x86_64"], "3.12"),
-        ([f"{UP_TO_312} py2.py3-none-any"], "3.13"),
-        ([UP_TO_312, "cp39-abi3-manylinux_2_28_aarch64"], "3.13"),
-        ([""], "3.13"),
+        ([UP_TO_312], True),
+        ([UP_TO_312, "cp39-abi3-manylinux_2_28_aarch64"], False),
+        ([f"{UP_TO_312} cp315-cp315-win_amd64 cp315-cp315t-manylinux_2_17_x86_64"], True),
+        ([f"{UP_TO_312} cp315-cp315-manylinux_2_17_x86_64"], False),
+        ([f"{UP_TO_312} py2.py3-none-any"], False),
+        ([""], False),
     ],
 )
 @pytest.mark.full(keep=2)
-def test_the_image_has_a_python_for_the_locked_wheels(generate, tool, versions, python):
+def test_a_locked_package_without_a_wheel_for_the_image_is_reported(generate, tool, versions, is_missing):
     result = generate(lock_with_wheels(tool, *versions))
-    assert f"ARG PYTHON=python:{python}-slim" in result.stdout and "no wheel" not in result.stderr
+    assert "ARG PYTHON=python:3.15-slim" in result.stdout
+    assert ("no wheel of asyncpg for Python 3.15" in result.stderr) is is_missing
 
 
 OLD_WHEEL = "_vendor/opkit_k8s-0.3.0-py3-none-any.whl"
@@ -140,7 +142,6 @@ IN_PROJECT = f'source = {{type = "file", url = "{WHEEL}"}}'
         ({"pyproject.toml": POETRY_APPLICATION}, "run `poetry lock`"),
         ({"pyproject.toml": built_by("hatchling.build", "versioningit") + DYNAMIC}, "versioningit takes"),
         (poetry_lock("click", "8.1.7"), "`poetry update click`"),
-        ({**lock_with_wheels("poetry", UP_TO_312), ".python-version": "3.13"}, "no wheel of asyncpg for Python 3.13"),
         (poetry_lock("kopf", "1.37.2"), "`poetry add 'kopf"),
         (uv_lock_with_old_click("dependencies"), "`uv lock --upgrade-package click`"),
         (poetry_lock("lib", rest='source = {type = "directory", url = "../lib"}'), "can't read ../lib"),
