@@ -111,7 +111,7 @@ def test_image_of_a_uv_project_has_its_local_packages_and_needs_a_current_lock(t
         "handlers.py": (MINIMAL / "handlers.py").read_text().replace("import opkit", "import lib, opkit, uvloop"),
         "library/pyproject.toml": f'{system}[project]\nname = "lib"\nversion = "1"\ndependencies = ["six"]\n',
         "library/lib.py": "",
-        "pyproject.toml": '[project]\nname = "a"\nversion = "1"\nrequires-python = ">=3.11"\n'
+        "pyproject.toml": '[project]\nname = "a"\nversion = "1"\nrequires-python = ">=3.15"\n'
         'dependencies = ["lib", "opkit-k8s[metrics]"]\n'
         f'[tool.uv.sources]\nlib = {{path = "library"}}\nopkit-k8s = {{path = "{wheel}"}}\n',
     }

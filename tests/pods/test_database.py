@@ -13,7 +13,7 @@ from tests.support.client import eventually
 NAMESPACE = "database-sample"
 OLD, NEW = "example.com/stand-in:1", "example.com/stand-in:2"
 DOCKERFILE = """
-FROM python:3.13-slim
+FROM python:3.15-slim
 COPY --chmod=755 pg_isready pg_dumpall /usr/local/bin/
 ENV VERSION={version}
 STOPSIGNAL SIGKILL

@@ -15,6 +15,8 @@ def released_project(empty_cluster, released_opkit, tmp_path_factory):
     """Return a project of the last release, after building its image before and after the documented upgrade."""
     project = empty_cluster.init(tmp_path_factory.mktemp("released"), released_opkit)
     upgraded = shutil.copytree(project, project.with_name("upgraded"))
+    # The release would choose 3.13, and the tier needs only one base image.
+    (project / ".python-version").write_text("3.15\n")
     for folder, opkit, image in ((project, released_opkit, OLD_IMAGE), (upgraded, OPKIT, NEW_IMAGE)):
         empty_cluster.run(*opkit, "generate", "dockerfile", "handlers.py", "checks.py", "--force", cwd=folder)
         empty_cluster.build(image, folder)

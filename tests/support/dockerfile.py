@@ -63,7 +63,7 @@ def build(context, image, **build_arguments):
                 (stage.environment if stage else arguments)[name] = build_arguments.get(name, value)
             case "FROM":
                 base, *name = re.split(" AS ", rest)
-                assert arguments[base.strip("${}")].startswith("python:"), base
+                assert arguments[base.strip("${}")] == "python:{}.{}-slim".format(*sys.version_info), base
                 key = name[0] if name else "last"
                 stage = stages[key] = Stage(image / key)
             case "WORKDIR":

@@ -16,7 +16,7 @@ FLAT = {"shop/__init__.py": "", "shop/models.py": "", "shop/handlers.py": HANDLE
 SRC = {f"src/{name}": text for name, text in FLAT.items()}
 
 # RANGE is the old version while the project is locked, and then allows newer ones.
-PROJECT = '[project]\nname = "shop"\nversion = "1.0"\nrequires-python = ">=3.11,<4"\ndependencies = ["tenacityRANGE"]\n'
+PROJECT = '[project]\nname = "shop"\nversion = "1.0"\nrequires-python = ">=3.15,<4"\ndependencies = ["tenacityRANGE"]\n'
 DYNAMIC = PROJECT.replace('version = "1.0"', 'dynamic = ["version"]')
 POETRY_PACKAGE = '[tool.poetry]\nname = "shop"\nversion = "1.0"\n'
 POETRY_APPLICATION = "[tool.poetry]\npackage-mode = false\n"
@@ -24,7 +24,7 @@ POETRY_NEEDS = """\
 [tool.poetry.group.dev.dependencies]
 iniconfig = "*"
 [tool.poetry.dependencies]
-python = "^3.11"
+python = "^3.15"
 tenacity = "RANGE"
 """
 
@@ -137,6 +137,7 @@ LAYOUTS = {
         arguments=("shop/handlers.py", "--build-context=."),
     ),
     "uv-application": Layout(f'{PROJECT}[dependency-groups]\ndev = ["iniconfig"]\n', MODULES, "uv", ""),
+    "uv-with-older-python": Layout(PROJECT.replace(">=3.15", ">=3.11"), MODULES, "uv", ""),
     "uv-package": Layout(SETUPTOOLS + PROJECT, FLAT, "uv", HAS_BYTECODE),
     "uv-with-data": Layout(
         f"{PROJECT}[tool.uv]\npackage = true\n",
