@@ -13,7 +13,7 @@ from typing import Any
 
 import click
 
-from opkit._cli.failure import UsageFailure, report_errors, with_relative_paths
+from opkit._cli.failure import Failure, UsageFailure, report_errors, with_relative_paths
 from opkit._cli.project_options import is_from_project, with_project_defaults
 from opkit._core.api import namespace_patterns
 from opkit._core.config.settings import LeaderElectionMode, Settings
@@ -219,7 +219,10 @@ def known_kinds(
     except reader.FileError as error:
         raise UsageFailure(f"--crds {error}") from error
     chosen = list(distinct_crds(named, warn))
-    nearby = list(find_crds(folders, warn))
+    try:
+        nearby = list(find_crds(folders, warn))
+    except reader.FileError as error:
+        raise Failure(str(error)) from error
     for warning in check_supplied_crds(plan, [*named, *nearby]):
         report(str(with_relative_paths(warning)))
     return Kinds(plan.definitions, kinds_in_files([*chosen, *nearby], warn), plan.placeholder_crds)

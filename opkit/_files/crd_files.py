@@ -1,5 +1,6 @@
 """Find a project's CRD files, for the `event_injector` test fixture, `opkit check` and `opkit generate`."""
 
+import contextlib
 import os
 import re
 from collections.abc import Callable, Iterable, Iterator
@@ -21,7 +22,11 @@ _IS_CRD = re.compile(rf"""^(kind|\s*"kind"):\s*["']?{_CRD}\b""", re.MULTILINE)
 
 
 def find_crds(folders: Iterable[Path], warn: Warn) -> Iterator[tuple[Path, dict[str, Any]]]:
-    """Yield the CRDs in these directories, their direct subdirectories and `config/crds`, each with its file."""
+    """
+    Yield the CRDs in these directories, their direct subdirectories and `config/crds`, each with its file.
+
+    Raises `FileError` if such a file is not text.
+    """
     places = (place for folder in folders for place in (folder, *_entries(folder), folder / "config" / "crds"))
     for file in (file for place in dict.fromkeys(places) for file in _entries(place)):
         if file.suffix in _SUFFIXES and file.is_file():
@@ -31,7 +36,8 @@ def find_crds(folders: Iterable[Path], warn: Warn) -> Iterator[tuple[Path, dict[
 def crds_in(files: Iterable[Path]) -> Iterator[tuple[Path, dict[str, Any]]]:
     """Yield the CRDs in manifest files whose errors the caller reports, each with its file. Pipes are skipped."""
     for file in filter(Path.is_file, files):
-        yield from ((file, crd) for crd in _crds(_documents(file, lambda _: None)))
+        with contextlib.suppress(reader.FileError):
+            yield from ((file, crd) for crd in _crds(_documents(file, lambda _: None)))
 
 
 def read_named_crds(paths: Iterable[Path], warn: Warn) -> list[tuple[Path, dict[str, Any]]]:
@@ -123,13 +129,14 @@ def _documents(file: Path, warn: Warn, *, is_named: bool = False) -> Iterator[An
     Yield a file's YAML documents that may be CRDs, each parsed separately so that one invalid template hides no others.
     """
     try:
-        text = reader.read_text(file)
+        data = reader.read_bytes(file)
     except (OSError, reader.FileError) as error:
-        if is_named and isinstance(error, reader.FileError):
-            raise
         warn(f"Ignoring a file that may contain a CRD: {error}")
         return
-    for line, part in _parts(reader.with_final_newline(text)):
+    # Other files may have any encoding. UTF-16 has NUL bytes.
+    if _CRD.encode() not in data.replace(b"\0", b""):
+        return
+    for line, part in _parts(reader.with_final_newline(reader.decode(data, file))):
         if is_named and _IS_CRD.search(part):
             yield from _parse_named(part, file, line)
         elif _CRD in part:

@@ -22,8 +22,8 @@ class FileError(ValueError):
 
 
 def read_text(path: str | os.PathLike[str]) -> str:
-    """Return the text of a file or pipe in UTF-8 or UTF-16, without a byte order mark and with `\\n` line endings."""
-    return _decode(read_bytes(path), path)
+    """Return the text of a file or pipe, as `decode` does."""
+    return decode(read_bytes(path), path)
 
 
 def read_token(path: str | os.PathLike[str]) -> str:
@@ -53,7 +53,7 @@ def decode_documents(
 ) -> list[Any]:
     """Decode and parse the JSON or YAML documents in `data`. Errors name `path`."""
     _check_size(len(data), path)
-    text = _decode(data, path)
+    text = decode(data, path)
     if completes_last_line:
         text = with_final_newline(text)
     return parse_documents(text, path, allow_duplicate_keys=allow_duplicate_keys, unique_keys=unique_keys)
@@ -111,7 +111,8 @@ def _check_size(size: int, path: str | os.PathLike[str]) -> None:
         raise FileError(f"{path}: larger than the limit of {limit}; check the path, or split the file")
 
 
-def _decode(data: bytes, path: str | os.PathLike[str]) -> str:
+def decode(data: bytes, path: str | os.PathLike[str]) -> str:
+    """Return UTF-8 or UTF-16 as text without a byte order mark, and with `\\n` line endings. Errors name `path`."""
     try:
         text: str = webencodings.decode(data, "utf-8", errors="strict")[0]  # a byte order mark selects UTF-16
     except UnicodeDecodeError as error:

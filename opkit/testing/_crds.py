@@ -40,10 +40,11 @@ def define(
     }
     try:
         given = read_named_crds(paths, logger.warning)
+        found = list(find_crds(folders, logger.warning))
     except FileError as error:
         raise ManifestError(str(error)) from None
     named = list(distinct_crds(given, logger.warning))
-    nearby = list(_usable(find_crds(folders, logger.warning)))
+    nearby = list(_usable(found))
     for warning in check_supplied_crds(plan, [*given, *nearby]):
         logger.warning("%s.", warning)
     # A generated file may remain from before its class had crd=False.

@@ -168,6 +168,12 @@ class TestScope:
         assert (granted(result), result.stderr) == ({None: primary, "a": {"configmaps"}, "default": {"events"}}, "")
         assert "apply their CRDs separately: webapps.example.com" in generate("crd").stdout
 
+    def test_a_crd_file_in_another_encoding_is_rejected(self, generate, folder):
+        (folder / "crd.yaml").write_bytes(f"# café\n{self.TEXT}".encode("latin-1"))
+        result = generate("crd")
+        assert (result.exit_code, result.stdout) == (1, "")
+        assert "crd.yaml:1: not valid UTF-8; save the file as UTF-8" in result.stderr
+
     def test_scope_applies_to_owned_secondary_and_declared_kinds(self, generate, write, folder):
         crds = [crd("webapps", "Namespaced"), *(crd(name, "Cluster") for name in ("zones", "plans", "tiers"))]
         (folder / "crds.yaml").write_text(yaml.safe_dump_all([*crds, crd("services", "Cluster", "other.test")]))

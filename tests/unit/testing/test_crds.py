@@ -85,7 +85,7 @@ def test_crd_beside_the_handlers_or_in_a_subfolder_is_used(injector, name):
         ("stack.yaml", "Role: !Ref foo\nOther: !GetAtt a.b\n"),
         ("broken.yaml", "a: [\n\tb: }\n"),
         ("broken_crd.yaml", "kind: CustomResourceDefinition\na: [\n"),
-        ("binary.yaml", b"\x00\xff\xfe CustomResourceDefinition \x80"),
+        ("binary.yaml", b"\x00\xff\xfe \x80"),
         ("nameless.yaml", "apiVersion: apiextensions.k8s.io/v1\nkind: CustomResourceDefinition\nmetadata: {}\n"),
         ("old.yaml", "apiVersion: apiextensions.k8s.io/v1beta1\nkind: CustomResourceDefinition\nmetadata: {name: a}\n"),
         ("list.yaml", "- a\n- kind: CustomResourceDefinition\n"),
@@ -142,17 +142,14 @@ def test_a_crd_file_may_have_a_byte_order_mark(injector, encoding):
     assert size(injector({"crd.yaml": f"# café\n{DEFINITION}".replace("\n", "\r\n").encode(encoding)})) == 3
 
 
-@pytest.mark.parametrize(
-    "content",
-    [
-        DEFINITION.encode("utf-16-le"),
-        f"# café\n{DEFINITION}".encode("latin-1"),
-        DEFINITION.replace("k8s.io/v1", "k8s.io/v1beta1"),
-    ],
-    ids=["no-bom", "latin-1", "beta"],
-)
-def test_an_unusable_crd_is_not_skipped_silently(injector, caplog, content):
-    assert size(injector({"crd.yaml": content})) is None
+@pytest.mark.parametrize("encoding", ["utf-16-le", "utf-32", "latin-1"])
+def test_a_crd_in_another_encoding_is_rejected(injector, encoding):
+    with pytest.raises(ManifestError, match=r"crd\.yaml.*save the file as UTF-8"):
+        injector({"crd.yaml": f"# café\n{DEFINITION}".encode(encoding)})
+
+
+def test_an_unusable_crd_is_not_skipped_silently(injector, caplog):
+    assert size(injector({"crd.yaml": DEFINITION.replace("k8s.io/v1", "k8s.io/v1beta1")})) is None
     assert "crd.yaml" in caplog.text
 
 
