@@ -9,7 +9,9 @@ Start the operator with `opkit run handlers.py`, and test it with `opkit.testing
 underscore are private. Each name is imported when it is first used.
 """
 
-from opkit._lazy_imports import make_imports_eager as _make_imports_eager
+import sys as _sys
+
+from opkit import _lazy_imports
 from opkit._version import __version__ as __version__
 lazy from opkit import errors as errors
 lazy from opkit import filter, schema
@@ -199,4 +201,5 @@ __all__ = [
     "watch",
 ]
 
-_make_imports_eager()
+_lazy_imports.make_imports_eager()
+_lazy_imports.hide_lazy_names(_sys.modules[__name__])

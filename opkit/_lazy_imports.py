@@ -1,17 +1,14 @@
-"""
-Undo `PYTHON_LAZY_IMPORTS=all`.
-
-A module declares its handlers when it runs, so one that is imported but never used would declare none.
-"""
+"""Keep lazy imports from hiding handlers, and opkit's own from being resolved by accident."""
 
 import importlib
 import sys
+import types
 
 _postponed: list[str] = []
 
 
 def make_imports_eager() -> None:
-    """From now on, postpone only the imports that are marked as lazy."""
+    """Turn off `PYTHON_LAZY_IMPORTS=all`, with which a module that is imported but never used declares no handlers."""
     if sys.get_lazy_imports() == "all":
         sys.set_lazy_imports("normal")
         _postponed.extend(sorted(name for name in sys.lazy_modules if name.partition(".")[0] != "opkit"))
@@ -31,3 +28,33 @@ def run_postponed_imports() -> None:
             # The names include optional modules, and the attributes in `from` statements.
             if not f"{name}.".startswith(f"{error.name}."):
                 raise
+
+
+def hide_lazy_names(module: types.ModuleType) -> None:
+    """
+    Make `dir()` omit the lazy imports that are not in `__all__`, for a module and for each module below it.
+
+    freezegun reads all attributes of all modules. It would import kopf and the client libraries with a fake `datetime`.
+    """
+    scope = vars(module)
+    public = scope.get("__all__", ())
+    scope["__dir__"] = lambda: [
+        name for name, value in scope.copy().items() if name in public or type(value) is not types.LazyImportType
+    ]
+    if "__path__" in scope:
+        module.__class__ = _Package
+        for name, value in scope.copy().items():
+            _hide_in_submodule(module, name, value)
+
+
+class _Package(types.ModuleType):
+    """Notice each new submodule, which the import system assigns to its package."""
+
+    def __setattr__(self, name: str, value: object) -> None:
+        _hide_in_submodule(self, name, value)
+        super().__setattr__(name, value)
+
+
+def _hide_in_submodule(package: types.ModuleType, name: str, value: object) -> None:
+    if type(value) is types.ModuleType and value.__name__ == f"{package.__name__}.{name}":
+        hide_lazy_names(value)

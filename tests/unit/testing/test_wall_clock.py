@@ -210,3 +210,16 @@ def test_only_a_running_injector_imports_time_machine():
     assert (
         subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True).stdout == "False\n"
     )
+
+
+def test_reading_the_attributes_of_all_modules_imports_no_client():
+    """freezegun does that with a fake `datetime`, with which the models of `kubernetes` can't be built."""
+    script = """
+import sys, opkit.testing
+for _ in range(4):
+    for module in [module for name, module in sys.modules.copy().items() if name.startswith("opkit")]:
+        [getattr(module, name) for name in dir(module)]
+print({"kopf", "kubernetes", "time_machine", "opentelemetry"} & sys.modules.keys())
+"""
+    done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True)
+    assert done.stdout == "set()\n"
