@@ -21,7 +21,7 @@ from opkit._registry.declarations.declarations import KopfDeclaration
 from opkit._registry.loader import kopf_handlers
 from opkit._registry.loader.arguments import run
 from opkit._registry.loader.errors import OURS, no_handlers_error
-from opkit._registry.loader.imported import declared_by, reached
+from opkit._registry.loader.imported import declared_by, reached, reached_lazily
 from opkit._registry.loader.isolation import Load
 from opkit._registry.loader.source_files import file_of, files_of
 from opkit._registry.registry import Registry
@@ -62,6 +62,7 @@ class HandlerModules:
         self.registry = registry
         self._roots = roots
         self._load = load
+        self._earlier = set(sys.modules)
         # The modules' unpatched attributes from before the first restart.
         self._before: dict[ModuleType, dict[str, Any]] = {}
         modules = self.modules()
@@ -205,6 +206,8 @@ class HandlerModules:
 
         Without `restores_loaded`, the former lose their globals from before a restart, such as a dead connection.
         """
+        if self._load is not None:
+            self._assign_lazy_imports(self._load)
         for module in self._load.modules.values() if self._load is not None and not restores_loaded else ():
             self._before.pop(module, None)
         for module, own in self._before.items():
@@ -216,6 +219,16 @@ class HandlerModules:
             self._once.remember(self._load.modules, self.registry)  # handlers may have imported more
             self._load.drop()
         self._collectors.undo()
+
+    def _assign_lazy_imports(self, load: Load) -> None:
+        """Let a lazily imported module last as long as its importer, whether a handler or the test has resolved it."""
+        with load.alone():
+            imported = [module for name, module in reached(self._roots).items() if name in self._earlier]
+            lasting = reached_lazily(module for module in imported if module not in load.modules.values())
+            later = {
+                name: one for name, one in reached_lazily(load.modules.values()).items() if name not in self._earlier
+            }
+            load.modules = {name: one for name, one in (load.modules | later).items() if name not in lasting}
 
     def modules(self) -> dict[str, ModuleType]:
         """Return the handler modules and the user's modules that they have imported so far, including lazy imports."""

@@ -36,6 +36,15 @@ def reached(roots: Iterable[str]) -> dict[str, ModuleType]:
     return found
 
 
+def reached_lazily(modules: Iterable[ModuleType]) -> dict[str, ModuleType]:
+    """Return the loaded user modules that the `lazy` imports of these modules lead to."""
+    names: list[str] = []
+    for module in modules:
+        statements = [node for node in _import_statements(source_of(module))[0] if node.is_lazy]
+        names += _names_in(statements, vars(module).get("__package__") or "")
+    return reached(name for name in names if is_user_module(sys.modules.get(name)))
+
+
 def files_with_imports(modules: Collection[ModuleType]) -> set[str]:
     """Return the files of these modules, and of the user modules that they may import later, transitively."""
     files = {file for module in modules if (file := file_of(module))}
@@ -78,7 +87,11 @@ def _imports_in(tree: ast.Module, package: str) -> Iterator[str]:
     nodes, is_dynamic = _import_statements(tree)
     if package and is_dynamic:
         yield from (name for name in list(sys.modules) if name.startswith(f"{package}."))
-    for node in nodes:
+    yield from _names_in(nodes, package)
+
+
+def _names_in(statements: Iterable[ast.Import | ast.ImportFrom], package: str) -> Iterator[str]:
+    for node in statements:
         if isinstance(node, ast.Import):
             yield from (alias.name for alias in node.names)
         else:

@@ -1,6 +1,13 @@
 """Test handlers with `lazy import` in the event injector."""
 
+import importlib
+import sys
+from unittest import mock
+
 import pytest
+
+import opkit
+from opkit.testing import FakeEventInjector
 
 MODELS = """
 import opkit
@@ -47,3 +54,41 @@ def test_each_test_and_each_restart_has_its_own_modules(event_injector, tmp_path
     op.drain()
     assert op.get(shop).labels == {"port": str(port), "runs": "1"}
     assert len(op.calls()) == 2
+
+
+IMPORTED = """
+import opkit
+lazy import lazy_provider
+
+@opkit.reconcile("configmaps")
+def reconcile(patch):
+    patch.metadata.labels["provider"] = lazy_provider.name()
+"""
+
+
+def test_a_mock_reaches_a_module_that_an_earlier_test_has_resolved(tmp_path, monkeypatch):
+    (tmp_path / "lazy_handlers.py").write_text(IMPORTED)
+    (tmp_path / "lazy_provider.py").write_text("def name():\n    return 'real'")
+    monkeypatch.syspath_prepend(tmp_path)
+
+    def provider():
+        with FakeEventInjector(handlers) as op:
+            one = op.add("configmaps", "one")
+            op.settle()
+            return op.get(one).labels["provider"]
+
+    with opkit.Registry().as_default(), mock.patch.dict(sys.modules):
+        handlers = importlib.import_module("lazy_handlers")
+        assert provider() == "real"
+        with mock.patch("lazy_provider.name", return_value="mock"):
+            assert provider() == "mock"
+
+
+def test_a_module_that_the_test_has_resolved_is_unloaded_with_the_handlers(tmp_path):
+    (tmp_path / "lazy_handlers.py").write_text(IMPORTED)
+    (tmp_path / "lazy_provider.py").write_text("calls = []")
+    for _ in range(2):
+        with FakeEventInjector(tmp_path / "lazy_handlers.py"):
+            provider = sys.modules["lazy_handlers"].lazy_provider
+            provider.calls.append(1)
+            assert provider.calls == [1]
