@@ -22,8 +22,13 @@ def without_aliases(annotation: Any, seen: tuple[object, ...] = ()) -> Any:
     origin, arguments = typing.get_origin(annotation), typing.get_args(annotation)
     alias = origin or annotation
     if isinstance(alias, typing.TypeAliasType) and alias not in seen:
-        value = annotationlib.call_evaluate_function(alias.evaluate_value, annotationlib.Format.FORWARDREF, owner=alias)
-        given = dict(zip(alias.__type_params__, (without_aliases(one, seen) for one in arguments), strict=False))
+        try:
+            value = annotationlib.call_evaluate_function(alias.evaluate_value, annotationlib.Format.FORWARDREF)
+        except TypeError:  # such as `"Spec" | None`, which only a type checker accepts
+            return annotation
+        variables = [one for one in alias.__type_params__ if isinstance(one, typing.TypeVar)]
+        given = {one: one.__default__ for one in variables if one.has_default()}
+        given.update(zip(variables, (without_aliases(one, seen) for one in arguments), strict=False))
         return without_aliases(substitute_type_vars(value, given), (*seen, alias))
     if origin is typing.Union:
         return typing.Union[*(without_aliases(member, seen) for member in arguments)]

@@ -8,6 +8,7 @@ from opkit._lazy_imports import run_postponed_imports
 from opkit._registry.changes import Changes
 from opkit._registry.declarations.declarations import Declaration, KopfDeclaration, Mistake
 from opkit._registry.declarations.from_kopf import kopf_declarations
+from opkit._registry.plan.annotated_types import import_annotated
 from opkit._registry.plan.compiler import compile_plan
 from opkit._registry.plan.plan import Plan
 
@@ -72,6 +73,7 @@ class Registry:
         Raises `RegistrationError` with all problems. The method can be called again after more handlers are registered.
         """
         run_postponed_imports()
+        import_annotated(self.declarations)
         self._changes.uncompiled.clear()
         return compile_plan(self.declarations, self.mistakes, settings)
 

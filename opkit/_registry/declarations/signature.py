@@ -10,6 +10,7 @@ import enum
 import functools
 import inspect
 import re
+import traceback
 import types
 import typing
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -70,9 +71,19 @@ def evaluated(annotation: Any, function: Any, local: Mapping[str, Any]) -> Any:
     try:
         # Evaluate in the user's module, as `inspect.signature(eval_str=True)` does.
         return without_aliases(eval(text, getattr(inspect.unwrap(function), "__globals__", {}), dict(local)))
-    except Exception:
+    except Exception as error:
+        if _comes_from_a_module(error):
+            raise
         # Annotations need not be valid at runtime, for example with imports under TYPE_CHECKING. Fall back to the name.
         return text
+
+
+def _comes_from_a_module(error: Exception) -> bool:
+    """Return whether a lazily imported module exists, but has failed. Its model must not be taken for a dict."""
+    if isinstance(error, SyntaxError):
+        return error.filename != "<string>"
+    codes = [frame.f_code for frame, _ in traceback.walk_tb(error.__traceback__)]
+    return any(code.co_name == "<module>" and code.co_filename != "<string>" for code in codes)
 
 
 def alternatives(annotation: Any, function: Any, local: Mapping[str, Any], depth: int = 0) -> list[Any]:

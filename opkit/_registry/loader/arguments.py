@@ -14,6 +14,7 @@ from opkit._registry.loader.errors import LoadError, as_load_error, no_handlers_
 from opkit._registry.loader.isolation import Load
 from opkit._registry.loader.shadowing import shadows_imported_package
 from opkit._registry.loader.source_files import default_handlers_file, file_of, files_of
+from opkit._registry.plan.annotated_types import import_annotated
 from opkit._registry.registry import Registry
 from opkit.errors import Problem, StartupError
 lazy from opkit._registry.loader.imported import files_with_imports
@@ -73,6 +74,8 @@ def run(sources: Sequence[Path | str], load: Load) -> tuple[Registry, list[str]]
                     _run_file(one, load, sources) if isinstance(one, Path) else _run_module(one, load)
                     for one in sources
                 ]
+                with as_load_error("an annotation"):
+                    import_annotated(registry.declarations)
             load.add_imported_since(before, {declaration.place.file for declaration in registry.declarations})
     except BaseException:
         load.drop()

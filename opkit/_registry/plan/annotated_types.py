@@ -19,6 +19,12 @@ def annotated_types(declarations: Iterable[Declaration]) -> Iterator[Any]:
                 yield from alternatives(parameter.annotation, function, declaration.local)
 
 
+def import_annotated(declarations: Iterable[Declaration]) -> None:
+    """Run the lazy imports that the annotations need, because those modules may declare resource classes."""
+    for _ in annotated_types(declarations):
+        pass
+
+
 def _functions_in(values: Iterable[Any]) -> Iterator[Callable[..., Any]]:
     for value in values:
         if isinstance(value, Filter):

@@ -270,3 +270,23 @@ def test_the_files_include_the_modules_that_are_imported_later(write, folder):
     load(["handlers.py"])
     names = ["first", "handlers", "lib/deep/__init__", "lib/deep/fourth", "lib/deep/second", "third"]
     assert loaded_files() == [str(folder / f"{name}.py") for name in names]
+
+
+LAZY_MODEL = "import opkit\nlazy from models import Shop\n@opkit.reconcile('shops.v1.x.io')\ndef run(shop: Shop): ..."
+
+
+@pytest.mark.parametrize("first_line", ["", "from __future__ import annotations\n"])
+def test_a_class_that_only_an_annotation_imports_has_a_crd(write, first_line):
+    models = "import opkit\n@opkit.resource('shops.v1.x.io')\nclass Shop(opkit.Object):\n    spec: dict[str, str]"
+    write(handlers=first_line + LAZY_MODEL, models=models)
+    (crd,) = load(["handlers.py"]).compile().definitions
+    assert crd["metadata"]["name"] == "shops.x.io"
+
+
+@pytest.mark.parametrize(
+    ("models", "error"),
+    [("1 / 0", "ZeroDivisionError"), ("import missing", "ModuleNotFoundError"), ("class Shop(", "SyntaxError")],
+)
+def test_a_module_that_only_an_annotation_imports_must_load(write, models, error):
+    write(handlers=LAZY_MODEL, models=models)
+    assert f"models.py:1: {error}" in str(failure(["handlers.py"]))

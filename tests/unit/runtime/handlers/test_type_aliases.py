@@ -24,9 +24,10 @@ class ShopStatus(pydantic.BaseModel):
 
 type Spec = ShopSpec
 type SpecAgain = Spec
-type Maybe[T] = T | None
+type Maybe[T = ShopSpec] = T | None
 type Status = ShopStatus | None
 type Unresolved = Body
+type Quoted = "Body" | None
 type Tree = dict[str, Tree] | Maybe[Tree]
 type Api = kubernetes.client.ApiClient
 
@@ -40,7 +41,9 @@ def shop_class(registry, spec_type, status_type):
     return Shop
 
 
-@pytest.mark.parametrize("annotation", [Spec, SpecAgain, Spec | None, Maybe[ShopSpec], Maybe[Spec], "Spec"], ids=str)
+@pytest.mark.parametrize(
+    "annotation", [Spec, SpecAgain, Spec | None, Maybe[ShopSpec], Maybe[Spec], Maybe, "Spec"], ids=str
+)
 @pytest.mark.parametrize("declared", [None, ShopSpec, Spec], ids=["no class", "class", "class with the alias"])
 def test_a_parameter_gets_the_model(registry, event_injector, annotation, declared):
     seen = []
@@ -111,7 +114,7 @@ def test_a_client(registry, event_injector):
     assert isinstance(seen[0], kubernetes.client.ApiClient)
 
 
-@pytest.mark.parametrize("annotation", [Unresolved, Tree], ids=str)
+@pytest.mark.parametrize("annotation", [Unresolved, Quoted, Tree], ids=str)
 def test_an_unresolved_or_recursive_alias_is_ignored(registry, event_injector, annotation):
     seen = []
 
