@@ -6,11 +6,13 @@ import importlib.util
 
 from opkit.errors import StartupError
 
-VERSIONS = ("1.45.0", "1.45.1", "1.45.2")
-"""The releases of kopf with which opkit is tested, oldest first."""
+VERSION = "1.45.2"
+"""The release of kopf with which opkit is tested."""
 
-REQUIREMENT = f"kopf>={VERSIONS[0]},<={VERSIONS[-1]}"
-"""The requirement for these releases, which setup.cfg repeats."""
+VERSIONS = (VERSION,)
+
+REQUIREMENT = f"kopf=={VERSION}"
+"""The requirement for that release, which setup.cfg repeats."""
 
 
 @functools.cache
@@ -25,7 +27,7 @@ def installed() -> str | None:
 def require_supported() -> None:
     """Raise `StartupError` with the command that fixes it if kopf is missing or has an untested version."""
     version = installed()
-    if _is_bundled() if version is None else version.partition("+")[0] in VERSIONS:
+    if _is_bundled() if version is None else version.partition("+")[0] == VERSION:
         return
     found = "kopf is not installed" if version is None else f"kopf {version} is installed"
     raise StartupError(f"{found}, but opkit needs {REQUIREMENT}; run: pip install '{REQUIREMENT}'")

@@ -96,7 +96,7 @@ class _Generator(GenerateJsonSchema):
     def default_schema(self, schema: Any) -> JsonSchema:
         if "default_factory" in schema:
             schema = self._with_factory_result(schema)
-        # Older versions of pydantic fail to encode a default of the type `Secret[...]`.
+        # pydantic warns that it can't encode a default of the type `Secret[...]`.
         found = None if has_secret(schema.get("default")) else super().default_schema(schema)
         if found is None or ("default" in found and self._is_secret(schema, found)):
             # Every user of a cluster can read a CRD's defaults. pydantic fills this one in when an object is read.

@@ -361,7 +361,7 @@ class StructuralSchema:
             self._note(path, f"YAML reads the field name {name} as a boolean or null, so manifests must quote it")
         if required:
             made["required"] = list(required)
-        # Older pydantic releases omit `additionalProperties` for an untyped dict.
+        # A custom schema, as from `WithJsonSchema`, may omit `additionalProperties` for a dict.
         rest = found.get("additionalProperties", None if "properties" in found else True)
         if "propertyNames" in found or "patternProperties" in found:
             self._note(path, "the API server does not check the keys of this dict")

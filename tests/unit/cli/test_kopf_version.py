@@ -20,7 +20,7 @@ def handlers(write):
     write(handlers=HANDLERS)
 
 
-@pytest.fixture(params=["1.37.2", "1.45.99", None])
+@pytest.fixture(params=["1.45.1", "1.45.99", None])
 def wrong_kopf(request, monkeypatch):
     """Change kopf's package metadata, and return what the error must say."""
     real = importlib.metadata.version
@@ -38,7 +38,7 @@ def wrong_kopf(request, monkeypatch):
     kopf_version.installed.cache_clear()
 
 
-def test_pip_installs_only_the_tested_versions():
+def test_pip_installs_only_the_tested_version():
     setup = configparser.ConfigParser()
     setup.read(ROOT / "setup.cfg")
     assert kopf_version.REQUIREMENT in setup["options"]["install_requires"].split()
@@ -114,7 +114,7 @@ def test_separate_installations_are_checked(write, opkit_command, files):
     ],
 )
 @pytest.mark.full(keep=3)
-def test_generate_reports_requirements_that_exclude_every_supported_kopf(write, opkit_command, files, conflict):
+def test_generate_reports_requirements_that_exclude_the_supported_kopf(write, opkit_command, files, conflict):
     write(files)
     result = opkit_command("generate", "dockerfile")
     assert result.exit_code == 0
