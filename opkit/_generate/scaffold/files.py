@@ -50,7 +50,7 @@ def project_files(
         **_words(names),
         # pyproject.toml cannot refer to a relative path, and a bare name would be looked up on PyPI.
         "# <opkit dependency>": f'"{opkit.requirement(extras)}",' if opkit.url else _VENDORED,
-        "<opkit requirement>": opkit.requirement([*extras, "cel"]),
+        "<opkit requirement>": opkit.requirement(extras),
     }
     taken = _identifiers(templates) - {"shop", "Shop"}
 

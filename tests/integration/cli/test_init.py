@@ -123,7 +123,7 @@ def test_a_url_replaces_the_wheel(folder, opkit_command):
     assert opkit_command("init", "cake", "--group", "cakes.test", "--opkit-source", url).exit_code == 0
     dependencies = tomllib.loads(Path("cake/pyproject.toml").read_text())["project"]["dependencies"]
     assert f"opkit-k8s[metrics,models] @ {url}" in dependencies
-    assert f"pip install 'opkit-k8s[cel,metrics,models] @ {url}'" in Path("cake/README.md").read_text()
+    assert f"pip install 'opkit-k8s[metrics,models] @ {url}'" in Path("cake/README.md").read_text()
     assert not Path("cake/_vendor").exists() and "_vendor" not in Path("cake/Dockerfile").read_text()
 
 
