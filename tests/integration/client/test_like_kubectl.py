@@ -69,8 +69,13 @@ async def list_pods(cluster, client):
         return
     api = make_client(client, cluster.credentials(), warnings=cluster.warnings)
     if client == "kubernetes":
-        with contextlib.closing(api.rest_client):
+        try:
             await asyncio.to_thread(CoreV1Api(api).list_namespaced_pod, "default")
+        finally:
+            # With older clients, a response keeps its connection open until the next garbage collection.
+            pools = api.rest_client.pool_manager.pools
+            for key in pools.keys():  # noqa: SIM118
+                pools[key].close()
     elif client == "kubernetes_asyncio":
         from kubernetes_asyncio.client import CoreV1Api as AsyncCoreV1Api
 
