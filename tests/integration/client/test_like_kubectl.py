@@ -62,6 +62,17 @@ def kubeconfig(path, cluster, user=None):
     return path
 
 
+@contextlib.contextmanager
+def closing_connections(api):
+    """Close a `kubernetes` client's connections, which older versions leave to the garbage collector."""
+    try:
+        yield
+    finally:
+        pools = api.rest_client.pool_manager.pools
+        for key in pools.keys():  # noqa: SIM118
+            pools[key].close()
+
+
 async def list_pods(cluster, client):
     """List Pods with the operator's connection or an injected client."""
     if client == "operator":
@@ -69,13 +80,8 @@ async def list_pods(cluster, client):
         return
     api = make_client(client, cluster.credentials(), warnings=cluster.warnings)
     if client == "kubernetes":
-        try:
+        with closing_connections(api):
             await asyncio.to_thread(CoreV1Api(api).list_namespaced_pod, "default")
-        finally:
-            # With older clients, a response keeps its connection open until the next garbage collection.
-            pools = api.rest_client.pool_manager.pools
-            for key in pools.keys():  # noqa: SIM118
-                pools[key].close()
     elif client == "kubernetes_asyncio":
         from kubernetes_asyncio.client import CoreV1Api as AsyncCoreV1Api
 

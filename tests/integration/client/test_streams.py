@@ -13,7 +13,14 @@ from opkit._client.injected.clients import make_client
 from opkit._core.api.protocol import LogOptions
 from tests.integration.client import scripted
 from tests.integration.client.scripted import ScriptedServer, pod_list
-from tests.integration.client.test_like_kubectl import LOOPBACK, PATH, PODS, certificate, kubeconfig
+from tests.integration.client.test_like_kubectl import (
+    LOOPBACK,
+    PATH,
+    PODS,
+    certificate,
+    closing_connections,
+    kubeconfig,
+)
 
 
 def execute(api, name, namespace, command):
@@ -54,7 +61,7 @@ def test_exec_uses_the_operator_credentials_and_does_not_disturb_other_handlers(
             entry = {"server": server.url, "certificate-authority-data": base64.b64encode(authority.pem).decode()}
             cluster = await server.cluster(kubeconfig=kubeconfig(tmp_path / "config", entry))
             api = make_client("kubernetes", cluster.credentials())
-            with api.rest_client.pool_manager:
+            with closing_connections(api):
                 commands = asyncio.gather(
                     *(asyncio.to_thread(execute, api, "web", "default", ["echo", word]) for word in "ab")
                 )
