@@ -9,8 +9,6 @@ from opkit.errors import StartupError
 VERSION = "1.45.2"
 """The release of kopf with which opkit is tested."""
 
-VERSIONS = (VERSION,)
-
 REQUIREMENT = f"kopf=={VERSION}"
 """The requirement for that release, which setup.cfg repeats."""
 

@@ -147,7 +147,7 @@ def _wheels_in(project: Path) -> list[Path]:
 
 
 def kopf_pin_notes(source: BuildContext, kept: Path | None) -> Iterator[str]:
-    """Yield a line if the project excludes every supported kopf, and one if the Dockerfile `kept` would accept that."""
+    """Yield a line if the project excludes the supported kopf, and one if the Dockerfile `kept` would accept that."""
     file = dependency_file(source.folder)
     python = python_version.OLDEST
     with contextlib.suppress(OpkitError):  # an error only where the image's Python matters

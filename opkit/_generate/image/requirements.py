@@ -135,17 +135,15 @@ def has_hashes(file: Path) -> bool:
 
 
 def kopf_conflict(file: Path, python: str) -> str | None:
-    """Describe the requirements of a dependency file that exclude every supported kopf on this Python, if any."""
+    """Describe the requirement of a dependency file that excludes the supported kopf on this Python, if any."""
     image = {**_LINUX, "python_version": ".".join(python.split(".")[:2]), "python_full_version": python}
-    allowed, found = set(kopf_version.VERSIONS), []
     for place, text in requirements_in(file):
         with contextlib.suppress(ValueError):  # an option or a path, or a mistake that the build reports
             one = Requirement(text)
             applies = one.name.lower() == "kopf" and (one.marker is None or one.marker.evaluate(image))
-            if applies and (rest := set(one.specifier.filter(allowed))) != allowed:
-                allowed = rest
-                found.append(f"{place.name} requires kopf{one.specifier}")
-    return None if allowed else " and ".join(found)
+            if applies and kopf_version.VERSION not in one.specifier:
+                return f"{place.name} requires kopf{one.specifier}"
+    return None
 
 
 def requirements_in(file: Path) -> Iterator[tuple[Path, str]]:

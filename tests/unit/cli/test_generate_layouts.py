@@ -76,7 +76,7 @@ def test_the_build_uses_a_tool_that_accepts_the_project(generate, lock, settings
     assert f'"{tool}"' in generate({lock: "", "pyproject.toml": settings}).stdout
 
 
-@pytest.mark.parametrize(("version", "is_kept"), [("8.1.7", False), ("8.3.0", True)])
+@pytest.mark.parametrize(("version", "is_kept"), [("8.1.7", False), ("8.5.1", True)])
 def test_opkit_may_replace_locked_versions_only_after_a_note(generate, version, is_kept):
     result = generate(poetry_lock("click", version))
     assert ('"-c", "/venv/locked.txt"' in result.stdout) is is_kept
