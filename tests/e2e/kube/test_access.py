@@ -2,14 +2,13 @@
 
 import json
 import os
-import shutil
 import subprocess
 
 import pytest
 
 from opkit.testing._kube import KubeServer
 from tests.compat import run_module
-from tests.compat.projects import generate_chart
+from tests.compat.projects import copy_upgraded, generate_chart
 from tests.e2e import requirements
 from tests.support import ROOT
 from tests.support.client import eventually
@@ -66,7 +65,7 @@ def test_values_mean_the_same_as_options(chart, options, values):
 
 @pytest.mark.parametrize("template", [None, "network-policy.yaml", "mine.yaml"])
 def test_a_chart_from_a_release_renders_no_new_role_or_policy(tmp_path, template):
-    project = shutil.copytree(RELEASED, tmp_path / "webhooks")
+    project = copy_upgraded(RELEASED, tmp_path / "webhooks")
     chart = project / "chart"
     expected = set(by_name(helm("template", chart)))
     expected.add(("PodDisruptionBudget", "default", "release-name-shopoperator-operator"))  # 0.2.0 had none
@@ -132,7 +131,7 @@ def test_reused_values_add_nothing_and_two_releases_have_their_own_roles(site, t
         names = site.kubectl("get", "clusterroles,networkpolicies", "-o", "name").split()
         return [name for name in names if ".example.com-" in name or name.endswith("-ports")]
 
-    project = shutil.copytree(RELEASED.with_name("default"), tmp_path / "default")
+    project = copy_upgraded(RELEASED.with_name("default"), tmp_path / "default")
     chart = project / "chart"
     release("install", "blue", chart)
     generate_chart(project)
