@@ -3,7 +3,6 @@
 import functools
 from typing import TYPE_CHECKING, ClassVar
 
-import kubernetes.client
 import pytest
 
 import opkit
@@ -93,7 +92,9 @@ def test_a_queue_backend(registry, event_injector):
 
 
 def test_a_subclass_of_a_kubernetes_model(registry):
-    class Container(kubernetes.client.V1Container):
+    client = pytest.importorskip("kubernetes", minversion="37").client
+
+    class Container(client.V1Container):
         known: ClassVar[Sequence[str]] = ()
 
     @opkit.resource(SHOPS, registry=registry)
