@@ -89,6 +89,7 @@ class _Finder(MetaPathFinder):
         if usual is not None and usual.origin is not None and _is_other_file_with_same_name(usual.origin, file):
             return None  # the import refers to a file of the same name beside another handler file
         loader = self._once.loader_for(name, file) or _Loader(name, file, module, self._kept)
+        # The stub asks for `load_module`, which Python 3.15 has removed.
         return spec_from_file_location(name, file, loader=loader)  # type: ignore[arg-type]
 
 

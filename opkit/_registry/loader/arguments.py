@@ -99,6 +99,7 @@ def _run_file(file: Path, load: Load, sources: Sequence[Path | str]) -> str:
     with load.searching(folder), as_load_error(str(file)):
         name = _free_name(stem, load, is_reserved=not is_package and shadows_imported_package(file, sources))
         loader = load.loader_for(name, str(file)) or SourceFileLoader(name, str(file))
+        # The stub asks for `load_module`, which Python 3.15 has removed.
         spec = importlib.util.spec_from_file_location(name, file, loader=loader)  # type: ignore[arg-type]
         assert spec is not None  # `None` only without a loader
         # Register the module as an import would, so that tests can patch it by name.
