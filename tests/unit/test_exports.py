@@ -14,6 +14,15 @@ def test_public_names_match_dunder_all():
     assert names | {"filter", "schema"} == set(opkit.__all__)
 
 
+def test_dir_has_the_public_names_before_they_are_used():
+    script = """
+import opkit.metrics, opkit.schema, opkit.testing
+modules = (opkit, opkit.metrics, opkit.schema, opkit.testing)
+print([name for module in modules for name in module.__all__ if name not in dir(module)])
+"""
+    assert subprocess.run([sys.executable, "-c", script], check=True, capture_output=True, text=True).stdout == "[]\n"
+
+
 @pytest.mark.full(keep=2)
 @pytest.mark.rule("10.10")
 @pytest.mark.parametrize("module", ["opkit.filter", "opkit._registry.plan.compiler", "opkit._registry.plan.printing"])
