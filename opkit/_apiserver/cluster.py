@@ -92,7 +92,7 @@ class SimulatedCluster:
         found = selector.select(self.store.resources())
         if len(found) == 1:
             return found[0]
-        raise resolution_error(selector, self.store.resources())
+        raise resolution_error(selector, self.store.resources(), disabled=topology.disabled_kinds(self.store))
 
     async def get(
         self, resource: Resource, name: str, namespace: str | None = None, *, subresource: str | None = None

@@ -33,10 +33,13 @@ def of(
         last = before.claims.get(selector) if before is not None else None
         # Keep the previously resolved kind, even if another one with that name appears.
         found = (selector.follow(served, last) if last is not None else None) or _only(selector.select(served))
+        if found is None and last is not None and store.kind_at(last.kind_key) is not None:
+            found = last  # its version is no longer served, but its objects exist
         if found is not None:
             claims[selector] = found
-    reasons = unresolved([one for one in selectors if one not in claims], served)
-    errors = {one: lookup_error(one, served) for one in answered.values() if one not in claims}
+    disabled = disabled_kinds(store)
+    reasons = unresolved([one for one in selectors if one not in claims], served, disabled=disabled)
+    errors = {one: lookup_error(one, served, disabled=disabled) for one in answered.values() if one not in claims}
     if clusterwide or not patterns:
         return Topology.of(claims, {None}, reasons, answered, errors)
     names = [record.name for record in store.records(store.endpoint("", "v1", "namespaces"))]
@@ -46,7 +49,17 @@ def of(
         reasons,
         answered,
         errors,
+        patterns,
     )
+
+
+def disabled_kinds(store: ClusterStore) -> list[Resource]:
+    """Return the kinds whose CRD serves no version."""
+    return [
+        Resource(kind.group, "", kind.plural, kind.kind, kind.singular, frozenset(kind.short_names))
+        for kind in store.kinds()
+        if not kind.served_versions
+    ]
 
 
 def _only(found: list[Resource]) -> Resource | None:

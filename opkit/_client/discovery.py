@@ -18,7 +18,7 @@ from opkit._client.timeouts import DISCOVERY_TIMEOUT
 from opkit._core.api import namespace_patterns
 from opkit._core.api.body import Raw
 from opkit._core.api.protocol import Lookups, Mark, Topology, WatchScope
-from opkit._core.api.resolution import lookup_error, resolution_error, unresolved
+from opkit._core.api.resolution import disabled_kind, lookup_error, resolution_error, unresolved
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.timing.backoff import Backoff, RateLimit
 from opkit._logging import get_logger
@@ -143,13 +143,14 @@ async def watch_namespaces(
     namespaces: set[str | None],
     changed: asyncio.Event,
     known: asyncio.Event,
+    listed: asyncio.Event,
     warn_once: Callable[[str, str], None],
 ) -> None:
     """
     Keep `namespaces` up to date with the namespaces that match the patterns, until cancelled.
 
-    `changed` is set after each change, and `known` once `namespaces` is first filled. Problems are logged through
-    `warn_once`. Raises `ApiError` if the first list request fails with anything but 403.
+    `changed` is set after each change, `known` once `namespaces` is first filled, and `listed` while it has every
+    match. Problems are logged through `warn_once`. Raises `ApiError` if the first list fails with anything but 403.
     """
     exact = namespace_patterns.exact(patterns)
     if exact == patterns:
@@ -162,7 +163,7 @@ async def watch_namespaces(
     while True:
         started = clock()
         try:
-            await _sync_namespaces(cluster, patterns, namespaces, changed, known)
+            await _sync_namespaces(cluster, patterns, namespaces, changed, known, listed)
             pause = backoff.ended(clock() - started)
         except ApiError as error:
             if error.status != 403 and not known.is_set():
@@ -175,7 +176,8 @@ async def watch_namespaces(
                     f"{sorted(exact)}: {error}",
                 )
                 known.set()
-                if not exact <= namespaces or not namespaces:
+                if listed.is_set() or not exact <= namespaces or not namespaces:
+                    listed.clear()
                     namespaces.update(exact)
                     changed.set()
             elif backoff.failures == 1:
@@ -193,15 +195,17 @@ async def _sync_namespaces(
     namespaces: set[str | None],
     changed: asyncio.Event,
     known: asyncio.Event,
+    listed: asyncio.Event,
 ) -> None:
-    listed: set[str] = set()
+    found: set[str] = set()
     async for batch in resumable_watch(cluster, WatchScope(_NAMESPACES)):
         if batch is Mark.BEGIN_LIST:
-            listed = set()
+            found = set()
         elif batch is Mark.END_LIST:
-            if namespaces != listed or not known.is_set():
+            if namespaces != found or not listed.is_set():
                 namespaces.clear()
-                namespaces.update(listed)
+                namespaces.update(found)
+                listed.set()
                 known.set()
                 changed.set()
         elif not isinstance(batch, Mark):
@@ -209,7 +213,7 @@ async def _sync_namespaces(
                 name, _ = _name_and_version(raw)
                 is_selected = any(namespace_patterns.matches(name, pattern) for pattern in patterns)
                 if type_ == "LISTED" and is_selected:
-                    listed.add(name)
+                    found.add(name)
                 elif type_ == "DELETED" and name in namespaces:
                     namespaces.discard(name)
                     changed.set()
@@ -279,6 +283,8 @@ class Discovery:
         """The namespaces that last matched each set of namespace patterns."""
         self._change_events: set[asyncio.Event] = set()
         self._crd_versions: dict[str, str] | None = None
+        self._disabled: dict[str, Resource] = {}
+        """By the name of each CRD that serves no version: its kind."""
         self._is_polling = False
         self._has_groups = False
 
@@ -301,7 +307,7 @@ class Discovery:
                 return found[0]
             if len(found) > 1:
                 break
-        error = resolution_error(selector, known, failed | self._incomplete_groups())
+        error = resolution_error(selector, known, failed | self._incomplete_groups(), self._disabled.values())
         if isinstance(error, NotFound) and selector != _CRDS:
             await self._confirm_removal(selector)
         raise error
@@ -312,7 +318,7 @@ class Discovery:
         if (resource := next(filter(selector.matches_kind, earlier), None)) is None:
             return
         # No Role allows reading a CRD, so an operator that has only Roles must trust discovery.
-        if not await self._is_gone(resource, in_this_version=False, if_forbidden=True):
+        if not await self._is_gone(resource, if_forbidden=True):
             message = f"API discovery omits {selector}, but its CRD may still exist; the API server may be starting"
             raise ApiError(message, status=503, reason="DiscoveryFailed")
         self._resolved = {key: entry for key, entry in self._resolved.items() if entry[1].kind_key != resource.kind_key}
@@ -377,7 +383,8 @@ class Discovery:
         # Start with the previous namespaces, so that they stay watched until the new list arrives.
         namespaces: set[str | None] = {None} if clusterwide else set(self._namespaces.get(patterns, ()))
         has_only_roles = not clusterwide and namespace_patterns.exact(patterns) == patterns
-        watchers = [asyncio.ensure_future(self._watch_crds(changed, may_be_forbidden=has_only_roles))]
+        crds_known, namespaces_listed = asyncio.Event(), asyncio.Event()
+        watchers = [asyncio.ensure_future(self._watch_crds(changed, crds_known, may_be_forbidden=has_only_roles))]
         lookups = lookups or Lookups()
         scans = GroupScans(
             lookups, list_groups=self._cluster.groups, scan=self._scan_for_lookup, is_known=self._is_known
@@ -386,7 +393,9 @@ class Discovery:
         try:
             if not clusterwide:
                 known = asyncio.Event()
-                following = watch_namespaces(self._cluster, patterns, namespaces, changed, known, self._warn_once)
+                following = watch_namespaces(
+                    self._cluster, patterns, namespaces, changed, known, namespaces_listed, self._warn_once
+                )
                 watchers.append(asyncio.ensure_future(following))
                 # Wait for the namespaces, even if a CRD changes first: a topology without them would make their objects
                 # look deleted.
@@ -405,7 +414,13 @@ class Discovery:
                 delay, scanned = next(rescan_delays, None), _now()
                 while True:  # a lookup needs another topology, but no rescan
                     answered = scans.answered()
-                    if (current := await self._current(selectors, answered, namespaces)) != last:
+                    claims = await self._resolve_watchable(selectors.union(answered.values()), selectors)
+                    if not crds_known.is_set() and not claims.keys() >= selectors.union(answered.values()):
+                        # Only the CRDs show whether a kind that discovery omits has no objects.
+                        await self._wait([crds_known], watchers, DISCOVERY_TIMEOUT)
+                        crds_known.set()
+                    complete = patterns if namespaces_listed.is_set() else frozenset()
+                    if (current := self._current(claims, selectors, answered, namespaces, complete)) != last:
                         last = current
                         yield current
                     wanted = selectors.union(answered.values())
@@ -433,22 +448,25 @@ class Discovery:
                 watcher.cancel()
             await asyncio.gather(*watchers, return_exceptions=True)
 
-    async def _current(
+    def _current(
         self,
+        claims: Mapping[ResourceSelector, Resource],
         named: frozenset[ResourceSelector],
         answered: Mapping[object, ResourceSelector],
         namespaces: set[str | None],
+        complete_patterns: frozenset[str],
     ) -> Topology:
         """Return the topology that the last scans show."""
-        claims = await self._resolve_watchable(named.union(answered.values()), named)
-        failed = self._failing_groups()
+        failed, disabled = self._failing_groups(), self._disabled.values()
         missing = (one for one in answered.values() if one not in claims)
-        errors = {one: lookup_error(one, self._candidates(one), failed & {one.group}) for one in missing}
-        return Topology.of(claims, namespaces, self._unresolved(named - claims.keys()), answered, errors)
+        errors = {one: lookup_error(one, self._candidates(one), failed & {one.group}, disabled) for one in missing}
+        reasons = self._unresolved(named - claims.keys())
+        return Topology.of(claims, namespaces, reasons, answered, errors, complete_patterns)
 
     def _unresolved(self, selectors: Iterable[ResourceSelector]) -> dict[ResourceSelector, str]:
         known = [resource for found in self._known.values() for resource in found]
-        return unresolved(selectors, known, self._failing_groups() | (set() if self._has_groups else {"/apis"}))
+        failed = self._failing_groups() | (set() if self._has_groups else {"/apis"})
+        return unresolved(selectors, known, failed, self._disabled.values())
 
     def _candidates(self, selector: ResourceSelector) -> Sequence[Resource]:
         """Return the known resources of the API groups that a selector could match."""
@@ -579,8 +597,8 @@ class Discovery:
         """
         Return the resource to watch for a selector, or `None` if it matches none or several.
 
-        A resource that was already watched is kept until its CRD is confirmed gone. A starting server returns
-        incomplete discovery data, and trusting it would make all objects look deleted.
+        A resource that was already watched is kept until its CRD is confirmed gone. Discovery also omits it if its
+        version is no longer served or the server is starting, and trusting that would make all objects look deleted.
         """
         known = self._candidates(selector)
         before = self._claims.get(selector)
@@ -589,7 +607,7 @@ class Discovery:
                 return before
             if (found_again := selector.follow(known, before)) is not None:
                 return found_again
-            return None if await self._is_gone(before, selector.version is not None) else before
+            return None if await self._is_gone(before) else before
         found = selector.select(known)
         return found[0] if len(found) == 1 and found[0].verbs >= _REQUIRED_VERBS else None
 
@@ -617,41 +635,35 @@ class Discovery:
             isinstance(found, GroupResources) and resource.version in found.failed
         )
 
-    async def _is_gone(self, resource: Resource, in_this_version: bool, *, if_forbidden: bool = False) -> bool:
-        """
-        Return whether the API server confirms that a resource's CRD is deleted or serves no version any more.
-
-        With `in_this_version`, only the resource's own version counts.
-        """
+    async def _is_gone(self, resource: Resource, *, if_forbidden: bool = False) -> bool:
+        """Return whether the API server confirms that a resource's CRD is deleted."""
         try:
-            crds = await self.resolve(_CRDS)
-            definition = await self._cluster.get(crds, f"{resource.plural}.{resource.group}")
+            await self._cluster.get(await self.resolve(_CRDS), f"{resource.plural}.{resource.group}")
         except NotFound as error:
             return error.is_about_an_object
         except Forbidden:
             return if_forbidden
         except ApiError:
             return False  # unconfirmed
-        spec = definition.get("spec") if isinstance(definition, dict) else None
-        if not isinstance(spec, dict):
-            return False
-        versions = [one for one in spec.get("versions") or () if isinstance(one, dict) and one.get("served")]
-        # A selector without a version switches to another one once discovery lists it.
-        return not any(not in_this_version or one.get("name") == resource.version for one in versions)
+        return False
 
     def _warn_once(self, what: str, message: str) -> None:
         if (what, message) not in self._warned:
             self._warned.add((what, message))
             logger.warning("%s", message)
 
-    async def _watch_crds(self, changed: asyncio.Event, *, may_be_forbidden: bool) -> None:
-        """Set the `changed` event whenever a CRD changes. If CRDs can't be watched, make discovery poll instead."""
+    async def _watch_crds(self, changed: asyncio.Event, known: asyncio.Event, *, may_be_forbidden: bool) -> None:
+        """
+        Set `changed` whenever a CRD changes. If CRDs can't be watched, make discovery poll instead.
+
+        `known` is set once the first list has ended or failed.
+        """
         backoff = Backoff(INITIAL_BACKOFF, random.random)
         while True:
             started = _now()
             try:
                 crds = await self.resolve(_CRDS)
-                await self._follow_crds(crds, changed)
+                await self._follow_crds(crds, changed, known)
                 pause = backoff.ended(_now() - started)
             except ApiError as error:
                 if error.status in _FATAL_STATUSES:
@@ -664,12 +676,13 @@ class Discovery:
                     self._warn_once("crds", f"{message}: {error}")
                 elif not self._is_polling:  # no Role can allow this watch
                     logger.info("CRDs can't be watched, so changes are noticed within %g s.", _RESCAN_DELAYS[-1])
+                known.set()
                 if not self._is_polling:
                     self._is_polling = True
                     changed.set()
             await asyncio.sleep(pause)
 
-    async def _follow_crds(self, crds: Resource, changed: asyncio.Event) -> None:
+    async def _follow_crds(self, crds: Resource, changed: asyncio.Event, known: asyncio.Event) -> None:
         listed: dict[str, str] = {}
         async for batch in resumable_watch(self._cluster, WatchScope(crds)):
             if batch is Mark.BEGIN_LIST:
@@ -678,9 +691,14 @@ class Discovery:
                 if self._is_polling or (self._crd_versions is not None and self._crd_versions != listed):
                     changed.set()  # changed between two watches
                 self._crd_versions, self._is_polling = listed, False
+                self._disabled = {name: kind for name, kind in self._disabled.items() if name in listed}
+                known.set()
             elif not isinstance(batch, Mark):
                 for type_, raw in batch:
                     name, version = _name_and_version(raw)
+                    self._disabled.pop(name, None)
+                    if type_ != "DELETED" and (kind := disabled_kind(raw)) is not None:
+                        self._disabled[name] = kind
                     if type_ == "LISTED":
                         listed[name] = version
                     elif type_ != "BOOKMARK":

@@ -308,7 +308,8 @@ class FakeEventInjector(Harness):
         open_streams = list(self._faults.streams())
         own_streams = len(open_streams) - len(self._current.cluster.http_watches)
         silent = any(stream.is_silent for stream in open_streams)
-        return statistics.synced and own_streams >= len(statistics.watches) and not silent
+        expected = sum(not watch.is_unserved for watch in statistics.watches)
+        return statistics.synced and own_streams >= expected and not silent
 
     def _outstanding_work(self, within: float) -> str:
         lines = describe_work(self._current, self._recorder.calls, self._now())

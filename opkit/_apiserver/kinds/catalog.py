@@ -91,9 +91,12 @@ class Catalog:
         """Start serving a kind in the API, or replace its definition if it is already served."""
         if kind.has_crd:
             kind = dataclasses.replace(kind, converter=self._converter)
+        before = self._kinds.get((kind.group, kind.plural))
         self._kinds[(kind.group, kind.plural)] = kind
         self._forget(kind)
         self._storage.open(kind.key)
+        if before is not None and not set(before.served_versions) <= set(kind.served_versions):
+            self._storage.end_watches(kind.key)
 
     def uninstall(self, kind: Kind) -> None:
         """Stop serving a kind, and end its watches."""

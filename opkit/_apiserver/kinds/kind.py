@@ -164,6 +164,8 @@ class Kind:
 
     @property
     def preferred(self) -> Endpoint:
+        if not self.served_versions:  # the server still handles its stored objects
+            return Endpoint(self, next(version for version in self.versions if version.is_storage))
         endpoint = self.endpoint(self.served_versions[0])
         assert endpoint is not None
         return endpoint

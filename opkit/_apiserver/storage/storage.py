@@ -63,6 +63,10 @@ class Storage:
             # Its history starts now, so a watch from an earlier version must relist.
             self._collections[key] = Collection(self.version, *self._limits)
 
+    def end_watches(self, key: Key) -> None:
+        """End the watches of a kind."""
+        self._collections[key].close_watchers()
+
     def drop(self, key: Key) -> None:
         """Delete all stored objects of a kind, and end its watches."""
         self._collections.pop(key).close_watchers()

@@ -132,6 +132,8 @@ class Topology:
     """The keys of the `Lookups` that are reflected here."""
     lookup_errors: Mapping[ResourceSelector, ApiError] = dataclasses.field(default_factory=dict)
     """Why some of those have no resource, as `lookup_error` describes it."""
+    complete_patterns: frozenset[str] = frozenset()
+    """The namespace patterns all of whose existing matches are in `namespaces`."""
 
     @classmethod
     def of(
@@ -141,9 +143,11 @@ class Topology:
         unresolved: Mapping[ResourceSelector, str] | None = None,
         answered: Iterable[object] = (),
         lookup_errors: Mapping[ResourceSelector, ApiError] | None = None,
+        complete_patterns: frozenset[str] = frozenset(),
     ) -> Topology:
         resources, reasons = frozenset(claims.values()), unresolved or {}
-        return cls(resources, frozenset(namespaces), claims, reasons, frozenset(answered), lookup_errors or {})
+        errors = lookup_errors or {}
+        return cls(resources, frozenset(namespaces), claims, reasons, frozenset(answered), errors, complete_patterns)
 
     def resource_for(self, selector: ResourceSelector) -> Resource | None:
         """Return the resource that a selector resolves to, or `None`."""
@@ -162,7 +166,7 @@ class Topology:
         claims = {selector: resource.shape for selector, resource in self.claims.items()}
         resources = frozenset(resource.shape for resource in self.resources)
         errors = {selector: error.message for selector, error in self.lookup_errors.items()}
-        return resources, self.namespaces, claims, self.unresolved, self.answered, errors
+        return resources, self.namespaces, claims, self.unresolved, self.answered, errors, self.complete_patterns
 
 
 class Lookups:

@@ -3,6 +3,7 @@
 import dataclasses
 from collections.abc import Collection, Iterable, Sequence
 
+from opkit._core.api.body import Raw
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit.errors import ApiError, NotFound
 
@@ -17,12 +18,17 @@ _SUBRESOURCES = {
 _UNWATCHABLE = "the server does not support list and watch for this resource"
 
 
-def resolution_error(selector: ResourceSelector, served: Sequence[Resource], failed: Collection[str] = ()) -> ApiError:
+def resolution_error(
+    selector: ResourceSelector,
+    served: Sequence[Resource],
+    failed: Collection[str] = (),
+    disabled: Collection[Resource] = (),
+) -> ApiError:
     """
     Return the error for a resource name that matches none of the API server's resources, or several.
 
     The error is `NotFound` only if the name may belong to a CRD that is not installed, so that no such object exists.
-    `failed` are the API groups whose discovery has failed.
+    `failed` are the API groups whose discovery has failed. `disabled` are the kinds whose CRD serves no version.
     """
     if found := selector.select(served):
         return _bad_request("Ambiguous", f"{selector} is ambiguous ({_names(found)}): name the group and version too")
@@ -40,33 +46,54 @@ def resolution_error(selector: ResourceSelector, served: Sequence[Resource], fai
         return ApiError(message, status=503, reason="DiscoveryFailed")
     if found := dataclasses.replace(selector, name=selector.name.lower(), version=None).select(served):
         return _bad_request("Unsupported", f"the server does not serve {selector}; use {_names(found)}")
+    if any(map(selector.matches_kind, disabled)):
+        message = f"the CustomResourceDefinition of {selector} serves no version; set served: true for one"
+        return ApiError(message, status=503, reason="DiscoveryFailed")
     if selector.group is not None and "." not in selector.group:  # the group of a CRD contains a dot
         return _bad_request("Unsupported", f"the server does not serve {selector}; check its name and API group")
     return NotFound(f"the server does not serve {selector}: its CustomResourceDefinition may be missing")
 
 
 def unresolved(
-    selectors: Iterable[ResourceSelector], served: Sequence[Resource], failed: Collection[str] = ()
+    selectors: Iterable[ResourceSelector],
+    served: Sequence[Resource],
+    failed: Collection[str] = (),
+    disabled: Collection[Resource] = (),
 ) -> dict[ResourceSelector, str]:
     """Return the reason why each named resource can't be watched, omitting those whose CRD is simply not installed."""
     reasons = {}
     for selector in selectors:
         if len(selector.select(served)) == 1:
             reasons[selector] = _UNWATCHABLE
-        elif not isinstance(error := resolution_error(selector, served, failed), NotFound):
+        elif not isinstance(error := resolution_error(selector, served, failed, disabled), NotFound):
             reasons[selector] = error.message
     return reasons
 
 
-def lookup_error(selector: ResourceSelector, served: Sequence[Resource], failed: Collection[str] = ()) -> ApiError:
+def lookup_error(
+    selector: ResourceSelector,
+    served: Sequence[Resource],
+    failed: Collection[str] = (),
+    disabled: Collection[Resource] = (),
+) -> ApiError:
     """Return why a dynamic kind can't be watched: with status 404 if it has no objects, and 503 if that is unknown."""
     if len(selector.select(served)) == 1:
         return _bad_request("Unsupported", _UNWATCHABLE)
-    error = resolution_error(selector, served, failed)
+    error = resolution_error(selector, served, failed, disabled)
     if isinstance(error, NotFound):
         return ApiError("the server does not serve it; install its CRD, or correct its name and API group", status=404)
     is_served_otherwise = dataclasses.replace(selector, name=selector.name.lower(), version=None).select(served)
     return error if error.status == 503 or is_served_otherwise else ApiError(error.message, status=404)
+
+
+def disabled_kind(crd: Raw) -> Resource | None:
+    """Return the names of a CRD's kind if it serves no version. Discovery omits it, although its objects exist."""
+    spec = crd.get("spec") or {}
+    if not spec.get("versions") or any(version.get("served") for version in spec["versions"]):
+        return None
+    names = spec["names"]
+    shortcuts = frozenset(names.get("shortNames") or ())
+    return Resource(spec["group"], "", names["plural"], names["kind"], names.get("singular", ""), shortcuts)
 
 
 def _bad_request(reason: str, message: str) -> ApiError:

@@ -1,8 +1,9 @@
 """Track whether the watches of one resource have synced, and which resource version each has reached."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import Any, Protocol
 
+from opkit._core.api.namespace_patterns import matches
 from opkit._core.api.protocol import Batch, Mark
 from opkit.errors import ApiError
 
@@ -45,6 +46,8 @@ class WatchProgress:
 
     def __init__(self) -> None:
         self.scopes: frozenset[Scope] = frozenset()
+        self.complete_patterns: Collection[str] = ()
+        """The patterns that match no namespace with objects, apart from those in `scopes`."""
         self.synced: set[Scope] = set()
         self.unsynced: set[Scope] = set()
         """The watched namespaces that are not in `synced`."""
@@ -65,6 +68,10 @@ class WatchProgress:
         namespace.
         """
         return None if None in self.scopes else namespace
+
+    def is_missing(self, unwatched: str) -> bool:
+        """Return whether an unwatched namespace is known to be empty, because it would be watched if it existed."""
+        return any(matches(unwatched, pattern) for pattern in self.complete_patterns)
 
     def is_watching(self, namespace: str | None) -> bool:
         """Return whether the cache of a namespace is complete, and its watch has not failed since it last connected."""

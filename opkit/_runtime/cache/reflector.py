@@ -38,7 +38,7 @@ _RELIST_AFTER = 2
 _ADVICE = {
     401: "the server rejected the credentials; check the kubeconfig or the service account's token",
     403: "RBAC permission is missing; grant list and watch on this resource to the operator's user or service account",
-    404: "the server does not serve this resource; apply its CustomResourceDefinition",
+    404: "the server does not serve this resource; apply a CustomResourceDefinition that serves this version",
 }
 
 
@@ -68,7 +68,7 @@ class WatchStatistics:
     is_denied: bool = False
     """Whether the server rejects the credentials, or a permission is missing."""
     is_unserved: bool = False
-    """Whether the server does not serve the resource, as after its CRD is deleted."""
+    """Whether the server does not serve the resource, as after its version is removed from its CRD."""
     is_dynamic: bool = False
     """Whether only a `"*"` needs the watch. Any object can cause one, so it does not count for readiness."""
 
@@ -83,8 +83,10 @@ class SyncState(NamedTuple):
 
     @classmethod
     def of(cls, watch: WatchStatistics) -> SyncState:
-        """Return the state of a watch."""
-        return cls(watch.scope.resource, bool(watch.scope.namespace), watch.listed, watch.is_denied)
+        """Return the state of a watch. As with a missing CRD, readiness does not wait for a removed version."""
+        return cls(
+            watch.scope.resource, bool(watch.scope.namespace), watch.listed or watch.is_unserved, watch.is_denied
+        )
 
 
 def blocking_states(states: Collection[SyncState]) -> set[SyncState]:

@@ -98,7 +98,7 @@ class Replica:
             return f"replica {self.name} is temporarily paused or cut off from the network"
         if not self.operator.is_ready:
             return f"replica {self.name} has not synced its caches, or is stopping"
-        if any(stream.pausing for stream in self.operator.streams()):
+        if any(stream.pausing and not stream.is_unserved for stream in self.operator.streams()):
             return f"replica {self.name} is waiting to reconnect a watch"
         if self.process.cluster.pending_watches:
             return f"replica {self.name} is waiting for a watch to start"

@@ -20,6 +20,10 @@ CRDS = Resource(
 )
 WEBS = Resource("example.com", "v1", "webs", kind="Web", singular="web", verbs=VERBS)
 SELECTORS = frozenset({ResourceSelector.parse("example.com", "v1", "webs")})
+DISABLED = {
+    "metadata": {"name": "webs.example.com"},
+    "spec": {"group": "example.com", "names": {"plural": "webs", "kind": "Web"}, "versions": [{"name": "v1"}]},
+}
 
 
 class FakeServer:
@@ -57,6 +61,10 @@ class FakeServer:
             if isinstance(batch, Exception):
                 raise batch
             yield batch
+
+    def list_crds(self, *definitions):
+        for batch in (Mark.BEGIN_LIST, [("LISTED", one) for one in definitions], Mark.END_LIST):
+            self.batches.put_nowait(batch)
 
     def change(self):
         self.batches.put_nowait([("MODIFIED", {"metadata": {"name": "x"}})])
@@ -115,22 +123,45 @@ def test_resource_missing_from_discovery_is_kept_unless_its_crd_is_gone(follow, 
     follow(scenario)
 
 
-@pytest.mark.parametrize(
-    "definitions",
-    [
-        pytest.param({}, id="no-definition"),
-        pytest.param({"webs.example.com": {"spec": {"versions": [{"name": "v1", "served": False}]}}}, id="not-served"),
-    ],
-)
-def test_resource_is_dropped_when_its_crd_is_deleted_or_not_served(follow, definitions):
+@pytest.mark.rule("14.3")
+def test_resource_is_kept_until_its_crd_is_deleted(follow):
 
     async def scenario(server, next_one):
+        server.list_crds()
         assert (await next_one()).resources == {WEBS}
-        server.found["example.com"], server.definitions = [], definitions
+        server.found["example.com"], server.definitions = [], {"webs.example.com": DISABLED}
         server.change()
-        assert (await next_one()).resources == frozenset()
+        waiting = asyncio.ensure_future(next_one())
+        await asyncio.sleep(0.02)
+        assert not waiting.done()
+        server.definitions = {}
+        server.change()
+        assert (await waiting).resources == frozenset()
 
     follow(scenario)
+
+
+@pytest.mark.rule("14.3")
+def test_kind_whose_crd_serves_no_version_is_not_empty(follow):
+
+    async def scenario(server, next_one):
+        server.found["example.com"] = []
+        asyncio.get_running_loop().call_later(0.01, server.list_crds, DISABLED)
+        (reason,) = (await next_one()).unresolved.values()
+        assert "serves no version" in reason
+
+    follow(scenario)
+
+
+@pytest.mark.rule("13.11")
+@pytest.mark.parametrize("may_list", [False, True])
+def test_only_a_list_of_namespaces_shows_that_a_match_is_missing(follow, may_list):
+
+    async def scenario(server, next_one):
+        server.names.put_nowait(Mark.END_LIST if may_list else Forbidden("no"))
+        assert (await next_one()).complete_patterns == ({"team-*"} if may_list else set())
+
+    follow(scenario, frozenset({"team-*"}), clusterwide=False)
 
 
 @pytest.mark.rule("1.15")
@@ -138,6 +169,7 @@ def test_resource_that_appears_later_is_found(follow):
 
     async def scenario(server, next_one):
         server.found["example.com"] = []
+        server.list_crds()
         assert (await next_one()).resources == frozenset()
         server.found["example.com"] = [WEBS]
         assert (await next_one()).resources == {WEBS}

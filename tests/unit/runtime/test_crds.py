@@ -760,13 +760,13 @@ def test_withdrawing_one_pinned_version_does_not_affect_the_other(two_versions):
     del rows[:]
     offer(op, version("v1", served=False, storage=True), version("v2"))
     op.settle()
-    assert [what for what, *_ in rows] == ["first gone"]
+    assert rows == []
     op.modify(a, {"spec": {"n": 2}})
     op.settle()
-    assert rows[1:] == [("second", "v2", 2)]
+    assert rows == [("second", "v2", 2)]
     offer(op, version("v1", storage=True), version("v2"))
-    op.settle()
-    assert rows[2:] == [("first", "v1", 2)]
+    op.advance(120)
+    assert rows[1:] == [("first", "v1", 2)]
 
 
 def test_write_is_tracked_by_its_own_version_when_served(two_versions):

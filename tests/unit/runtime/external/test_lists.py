@@ -156,7 +156,7 @@ def test_a_404_allows_a_deletion_only_if_the_crd_is_gone(with_delete_handler, se
     versions = [version | {"served": False}, version | {"name": "v2", "storage": False}]
     op.delete(CRD) if is_deleted else op.modify(CRD, {"spec": {"versions": versions}})
     op.advance(100)
-    assert op.calls("cleanup")
+    assert bool(op.calls("cleanup")) == is_deleted
     assert list(service.tokens) == ([] if is_deleted else ["r1"])
 
 

@@ -195,9 +195,10 @@ def test_watch_starts_only_after_its_predecessor_has_ended(op, monkeypatch):
     op.drain()
     webs = ("customresourcedefinitions", "webs.example.com")
     spec = op.get(*webs).spec
-    op.modify(webs, {"spec": {"versions": [{**spec["versions"][0], "served": False}]}})
+    definition = {key: op.get(*webs)[key] for key in ("apiVersion", "kind")}
+    op.delete(webs)
     op.drain()
-    op.modify(webs, {"spec": spec})
+    op.add({**definition, "metadata": {"name": webs[1]}, "spec": spec})
     op.advance(10)
     assert order == ["begins", "has ended", "begins"]
     op.close()
