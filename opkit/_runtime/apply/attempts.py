@@ -40,6 +40,7 @@ class AttemptLoop:
     """The stored object before the first accepted attempt, if it was read."""
     _defers_force: bool = False
     _has_adopted: bool = False
+    _has_written: bool = False
 
     async def run(self, attempt: Attempt | None) -> Raw:
         """Apply the manifest, and return the response. Raises `AlreadyOwned`, or another `ApiError`."""
@@ -49,7 +50,8 @@ class AttemptLoop:
         is_first = forced is None or any(hash(identity(raw)) != forced for raw in self.cached)
         # Force takes the conflicting fields from a former manager, and with them the evidence that it is ours.
         self._defers_force = self.request.force and self.request.handled is not None and is_first
-        if attempt is None and not self._may_have_co_owner():
+        must_read = self._may_have_co_owner() or self.planner.must_read(self.request.resource, self.cached)
+        if attempt is None and not must_read:
             attempt = self.planner.plan_unread(self.request.body, self.cached, self.state.uncached.get(key))
         attempt = await self._migrated(attempt or await self.plan())
         for tries_left in reversed(range(_ATTEMPTS)):
@@ -59,6 +61,7 @@ class AttemptLoop:
             except ApiError as error:
                 attempt = await self._recover(Rejection(error, attempt, self._defers_force, is_last=not tries_left))
                 continue
+            self._has_written = True
             self.live = self.live or attempt.live
             self._warn_of_admission(attempt.body, response)
             self._has_adopted = self._has_adopted or attempt.is_adoption
@@ -153,8 +156,9 @@ class AttemptLoop:
             self.request.fence()
             return await apply(body)
 
-    def _read(self) -> Awaitable[Raw | None]:
-        return read_stored(self.server, self.request.resource, self.request.body, self.request.fence)
+    async def _read(self) -> Raw | None:
+        live = await read_stored(self.server, self.request.resource, self.request.body, self.request.fence)
+        return live if live is None or self._has_written else await self.planner.before_overwrite(self.request, live)
 
     def _warn_of_admission(self, sent: Raw, response: Raw) -> None:
         """Warn now, because the apply that reverts a change by admission looks like any edit of the manifest."""

@@ -68,6 +68,14 @@ class Planner:
         """Return whether a cached object may not get the manifest's owner."""
         return False
 
+    def must_read(self, resource: Resource, cached: Sequence[Raw]) -> bool:
+        """Return whether `before_overwrite` must get an object, whatever its cached state allows."""
+        return False
+
+    async def before_overwrite(self, request: ApplyRequest, live: Raw) -> Raw:
+        """Return the state of an existing object for `plan`. Raises `ApiError` if it must not be written."""
+        return live
+
     def plan_unread(self, manifest: Raw, cached: Sequence[Raw], known: Uncached | None) -> Attempt | None:
         """Plan an attempt from the cached or remembered object. Return `None` if it must be read first."""
         return Attempt(manifest, {})

@@ -5,7 +5,9 @@ import urllib.parse
 from collections.abc import Callable, Iterable
 
 from opkit._core.api.body import Raw, identity, metadata
-from opkit._core.api.children import is_kept, labeled_owner_of
+from opkit._core.api.children import annotation_of, group_of, is_kept
+from opkit._core.api.marks import PROVENANCE_ANNOTATION
+from opkit._core.api.owner_references import controller_of
 from opkit._core.sharding import shard_of
 
 # Proxies reject longer URLs. Beyond these limits, the selector is omitted and the server sends all objects.
@@ -45,11 +47,12 @@ class ShardFilter:
         try:
             if self.has_primaries and self._shard_of_primary(raw) in self.wanted:
                 return True
-            if self.has_owners and is_kept(raw):  # it has no owner reference and, once released, not even the label
-                uid = labeled_owner_of(raw)
-                if uid is None or self._shard_of_uid(uid) in self.wanted:
-                    return True
-            owners = metadata(raw).get("ownerReferences") or () if self.has_owners else ()
+            if not self.has_owners:
+                return False
+            owners = metadata(raw).get("ownerReferences") or ()
+            is_marked = group_of(raw) is not None or annotation_of(raw, PROVENANCE_ANNOTATION) is not None
+            if is_kept(raw) or (is_marked and controller_of(raw) is None):
+                return True  # an owner with any UID may take it over
             return any(self._shard_of_uid(str(owner["uid"])) in self.wanted for owner in owners if owner.get("uid"))
         except TypeError, KeyError, AttributeError:
             return True

@@ -57,20 +57,32 @@ class ChildOptions(NamedTuple):
         return WriteAction.RETAIN if self.is_retained else WriteAction.OWN
 
 
+def is_own(marks: Marks, *, is_cross_namespace: bool, controls: bool = True) -> bool:
+    """Return whether an existing object is the owner's child, for a write and for `secondary()` alike."""
+    if marks.may_be_other_kind or (marks.controller is Relation.OTHER and controls):
+        return False
+    if is_cross_namespace:
+        return marks.synced_for in _SAME_NAME and marks.is_from_other_namespace
+    return marks.synced_for in _SAME_NAME or marks.controller in _SAME_NAME or (marks.has_reference and not controls)
+
+
+def is_released(marks: Marks) -> bool:
+    """Return whether a user may have released a detached child: with `opkit/keep`, or by removing its reference."""
+    return marks.keep != RETAINED and (marks.keep is not None or marks.synced_for is Relation.OWNER)
+
+
 def decide_write(marks: Marks, options: ChildOptions, is_terminating: bool | None = None) -> WriteAction:
     """Decide on an existing object. `is_terminating` is about the owner, which must be read after the object."""
     if marks.controller is Relation.OTHER and options.controls:
         return WriteAction.REJECT
-    if options.is_cross_namespace:
-        is_attached = marks.synced_for is Relation.OWNER
-        is_ours = marks.synced_for in _SAME_NAME and marks.is_from_other_namespace
-    else:
-        is_attached = marks.has_reference and (marks.controller is Relation.OWNER or not options.controls)
-        is_ours = is_attached or marks.synced_for in _SAME_NAME or marks.controller in _SAME_NAME
-    if not is_ours or marks.may_be_other_kind:
+    if not is_own(marks, is_cross_namespace=options.is_cross_namespace, controls=options.controls):
         return _decide_foreign(marks, options, is_terminating)
     if _stays_kept(marks, options):
         return WriteAction.RELEASE
+    if options.is_cross_namespace:
+        is_attached = marks.synced_for is Relation.OWNER
+    else:
+        is_attached = marks.has_reference and (marks.controller is Relation.OWNER or not options.controls)
     if is_attached and marks.keep is None:
         return options.usual_action
     return _decide_detached(marks, options, is_terminating)

@@ -176,6 +176,15 @@ def recorded_owner(child: Raw, operator: str, resource: Resource) -> Raw | None:
     return owner if kind == resource.kind and is_same_group else None
 
 
+def owner_in_origin(child: Raw, resource: Resource) -> tuple[str | None, str] | None:
+    """Return the namespace and name of the object of a kind for which a child, or its original, was written."""
+    meta = metadata(child)
+    origin = annotation_of(child, PROVENANCE_ANNOTATION) or ""
+    _, found, rest = origin.partition(f"{meta.get('name')}:{resource.kind}/")
+    namespace, _, name = rest.rpartition(":")[0].rpartition("/")
+    return ((namespace or meta.get("namespace")) if resource.namespaced else None, name) if found else None
+
+
 def named_owner(resource: Resource, name: str, namespace: str | None, uid: str) -> Raw:
     """Return a body that only identifies an owner."""
     meta = {"name": name, "namespace": namespace if resource.namespaced else None, "uid": uid}

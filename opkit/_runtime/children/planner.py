@@ -7,19 +7,20 @@ Each apply with an owner therefore carries a precondition, and the child is read
 
 import contextlib
 import dataclasses
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 
 from opkit._core.api.body import Raw, identity, is_deleting, metadata
 from opkit._core.api.children import annotation_of, is_kept
 from opkit._core.api.marks import KEEP_ANNOTATION, OWNER_LABEL
 from opkit._core.api.owner_references import has_same_name, reference_to, references_of
 from opkit._core.api.protocol import ClusterApi, optional_request
+from opkit._core.api.resource import Resource
 from opkit._kubemodel.field_sets import FieldPath, path_of
 from opkit._runtime.apply.field_record import with_record
 from opkit._runtime.apply.request import IF_ABSENT, ApplyRequest, Attempt, Planner, Uncached
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.children.collector_wait import CollectorWait
-from opkit._runtime.children.decisions import WriteAction, decide_write, is_origin_evidence
+from opkit._runtime.children.decisions import WriteAction, decide_write, is_origin_evidence, is_own
 from opkit._runtime.children.inherited import extended_options, with_opt_out
 from opkit._runtime.children.marks import Marks
 from opkit._runtime.children.owner_changes import check_unchanged
@@ -41,6 +42,8 @@ class ChildPlanner(Planner):
     state: ChildrenState
     handled: HandledObject | None
     ownership: Ownership
+    mark: Callable[[Resource, Raw, Ownership], Awaitable[Raw]]
+    """A function that updates only the ownership of a child, and returns it."""
 
     def _is_settled(self, manifest: Raw, cached: Raw) -> bool:
         return self.ownership.is_settled(manifest, cached, self.state.author.operator)
@@ -65,9 +68,27 @@ class ChildPlanner(Planner):
         body = self.ownership.with_origin(manifest) if known.has_origin else manifest
         return Attempt(body, known.precondition)
 
+    def must_read(self, resource: Resource, cached: Sequence[Raw]) -> bool:
+        missed = self.handled.missed_reads if self.handled is not None else None
+        return missed is not None and any(missed.reads_without(resource, raw) for raw in cached)
+
+    async def before_overwrite(self, request: ApplyRequest, live: Raw) -> Raw:
+        missed = self.handled.missed_reads if self.handled is not None else None
+        if missed is None or not (reads := missed.reads_without(request.resource, live)):
+            return live
+        options = self.ownership.options
+        marks = self.ownership.marks_of(live, self.state.author.operator)
+        if is_own(marks, is_cross_namespace=options.is_cross_namespace, controls=options.controls):
+            # With the owner's marks, any process can recognize it in its cache.
+            live = await self.mark(request.resource, live, self.ownership)
+            missed.check(reads, request.resource, live)
+        return live
+
     async def plan(self, request: ApplyRequest, live: Raw | None) -> Attempt:
         ownership = self.ownership
         if live is None:
+            if self.handled is not None:
+                await self.handled.check_exists(self.writer, request.resource, request.body)
             wait = self._collector_wait(request.body)
             if wait is not None and (reason := await wait.find_reason(self.writer, request.body)):
                 raise wait.postpone(reason)

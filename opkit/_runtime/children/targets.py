@@ -8,17 +8,19 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from typing import Any
 
 from opkit._client.transport.retries import own_conflict
-from opkit._core.api.body import Raw, identity, metadata
+from opkit._core.api.body import Raw, identity, is_deleting, metadata, reference
+from opkit._core.api.owner_references import reference_to
 from opkit._core.api.protocol import ClusterApi as Server
 from opkit._core.api.resource import Resource, ResourceSelector, checked_name
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.children.collector_wait import CollectorWait
 from opkit._runtime.children.definitions import Definitions, once_served
+from opkit._runtime.children.missed_reads import MissedReads
 from opkit._runtime.observers.child_writes import ChildWrite
 from opkit._runtime.writer import finalizer_list
 from opkit._runtime.writer.own_writes import OwnWrite
 from opkit._runtime.writer.writer import Writer
-from opkit.errors import ApiError, NotFound
+from opkit.errors import ApiError, Conflict, NotFound
 
 # A handler may poll its own object for a long time.
 _MAX_READS = 100
@@ -41,6 +43,19 @@ class HandledObject:
     """The states of the object that the handler has read, on which a list in its patch may be based."""
     on_child_write: Callable[[Raw, ChildWrite], None] | None = None
     """The loop detector's callback for each create and apply. It gets the handled object too."""
+    missed_reads: MissedReads | None = None
+    may_be_deleted: Callable[[str], bool] | None = None
+    """In a reconcile, a function that returns whether a watch suggests that the object with a UID is being deleted."""
+
+    async def check_exists(self, writer: Writer, resource: Resource, child: Raw) -> None:
+        """Raise `ApiError` if a child that is about to be created has been deleted with this object (rule 13.18)."""
+        if self.may_be_deleted is None or is_deleting(self.raw) or reference_to(child, self.uid) is None:
+            return
+        meta = child["metadata"]
+        has_vanished = bool(writer.cached(resource, meta.get("name", ""), meta.get("namespace")))
+        is_suspect = self.may_be_deleted(self.uid) or has_vanished
+        if is_suspect and is_deleting(await writer.refresh(self.resource, self.raw)):
+            raise Conflict(f"{reference(self.raw)} is being deleted, so it gets no new child")
 
     def note_write(self, write: ChildWrite) -> None:
         """Pass the write of another object on to the loop detector."""

@@ -20,17 +20,19 @@ Replay = Callable[[list[ObjectReader]], None]
 """A function that records an earlier read for these readers, so that a child that it has missed gets a run (13.4)."""
 
 
-def check_read(dynamic: DynamicKinds, primary: Raw, selector: ResourceSelector, *, is_reconcile: bool) -> None:
+def check_read(
+    dynamic: DynamicKinds, primary: Raw, selector: ResourceSelector, *, is_reconcile: bool, has_reader: bool
+) -> None:
     """Raise `NotSynced` if `secondary()` would miss objects, because their kind is not watched."""
     for need in dynamic.needs(primary):
         if (
-            _may_hide(need.watch, selector, is_reconcile)
+            _may_hide(need.watch, selector, is_reconcile, has_reader)
             and (error := dynamic.waits.problem(identity(primary), need)) is not None
         ):
             raise NotSynced(error.message)
 
 
-def _may_hide(watch: DynamicWatch, selector: ResourceSelector, is_reconcile: bool) -> bool:
+def _may_hide(watch: DynamicWatch, selector: ResourceSelector, is_reconcile: bool, has_reader: bool) -> bool:
     if watch.is_uncertain:  # only discovery could tell a kind's name from its plural
         return selector.group in (None, watch.kind.group)
     if watch.reference is None:
@@ -39,6 +41,8 @@ def _may_hide(watch: DynamicWatch, selector: ResourceSelector, is_reconcile: boo
         return selector.matches_kind(watch.reader.resource)
     # A missing CRD or a typo must not block a deletion.
     is_absent = watch.unserved is not None and watch.unserved.status == 404
+    if not (is_absent or has_reader):  # its version is not served, and the read may spell the kind differently
+        return selector.group in (None, watch.kind.group)
     return selector.may_equal(watch.kind) and (is_reconcile or not is_absent)
 
 

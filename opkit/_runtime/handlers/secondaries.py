@@ -24,10 +24,12 @@ from opkit._logging import get_logger
 from opkit._redaction.frames import hide_variables
 from opkit._redaction.values import leaves
 from opkit._registry.plan import options
-from opkit._registry.plan.parts import ControllerPlan, Handler, Watched
+from opkit._registry.plan.parts import ControllerPlan, Handler, Reference, Watched
+from opkit._registry.plan.parts import Secondary as Mapped
 from opkit._runtime.apply.no_op_applies import OwnedCache
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.cache.store import Store, WrittenBy
+from opkit._runtime.children.missed_reads import MissedReads, Read
 from opkit._runtime.dynamic.kinds import DynamicKinds
 from opkit._runtime.dynamic.record import kind_of
 from opkit._runtime.handlers.dynamic_reads import UnwatchedReads, check_read, check_references
@@ -125,6 +127,8 @@ class Secondaries:
         """The resources for which a lookup that needs a namespace has been logged."""
         self._local: dict[str, set[ObjectReader]] = {}
         """By the UID of each object being handled: the readers that are known to stay in its namespace."""
+        self.missed_reads: dict[str, MissedReads] = {}
+        """By the UID of each object being reconciled."""
         self.follow_ups = FollowUps()
         self.missing_kinds = MissingKinds(store, scheduler, plan.owns)
         if self.is_used:
@@ -143,9 +147,17 @@ class Secondaries:
     def _readers_of(self, primary: Raw) -> list[ObjectReader]:
         return self._named_readers if self.dynamic is None else [*self._named_readers, *self.dynamic.readers(primary)]
 
-    def follow(self, declared: Iterable[ResourceSelector], topology: Topology) -> None:
+    def follow(self, relations: Sequence[Mapped | Reference], topology: Topology) -> None:
         """Record which of the declared secondary resources the API server does not serve."""
+        declared = [*self._plan.owns, *(relation.resource for relation in relations)]
         self._unserved = {one: topology.unresolved.get(one) for one in declared if topology.resource_for(one) is None}
+        for relation in relations:  # a chain has its earlier links first
+            if (
+                isinstance(relation, Reference)
+                and relation.via
+                and (cause := self._unserved.get(relation.via.resource))
+            ):
+                self._unserved[relation.resource] = cause
         self.missing_kinds.note_unserved(self._unserved)
         self.wake()
 
@@ -175,6 +187,8 @@ class Secondaries:
         no I/O. Call `release` afterwards, even if this raises.
         """
         problems = self._unrefreshed[identity(primary)] = {}
+        if self._sees_detached(primary, handlers[0]):
+            self.missed_reads[identity(primary)] = MissedReads(functools.partial(self._show, primary))
         for member in self._visible_to(handlers[0]):
             if (dynamic := member.dynamic) is not None:
                 if handlers[0] is not self._plan.reconcile or is_deleting(primary):  # its record was not restored
@@ -194,6 +208,15 @@ class Secondaries:
                 except ApiError as error:
                     problems[reader] = f"can't be listed: {error}"
 
+    def _sees_detached(self, primary: Raw, handler: Handler | None) -> bool:
+        """Return whether a handler call is no cleanup, which would delete or await the children that users keep."""
+        return (handler is self._plan.reconcile or handler is self._plan.on_invalid) and not is_deleting(primary)
+
+    def _show(self, primary: Raw, resource: Resource, child: Raw) -> None:
+        for reader in self._readers_of(primary):
+            if reader.is_owned and reader.resource.kind_key == resource.kind_key:
+                reader.show(child, primary)
+
     async def finish(self, primary: Raw) -> None:
         """Update the record of kinds after a successful reconcile, and raise an error if a kind can't be watched."""
         assert self.dynamic is not None
@@ -208,6 +231,7 @@ class Secondaries:
         self._unrefreshed.pop(uid, None)
         self._omissions.pop(uid, None)
         self._local.pop(uid, None)
+        self.missed_reads.pop(uid, None)
         for member in self._visible_to(handler):
             if member.dynamic is not None:
                 member.dynamic.release(uid)
@@ -229,7 +253,7 @@ class Secondaries:
             words = name_parts(resource)
             cls = words[0] if words and isinstance(words[0], type) else None
             try:
-                bodies = self._runtime.in_loop(self._read, resource, primary, handler, name, namespace, source)
+                bodies = self._runtime.in_loop(self._read_and_note, resource, primary, handler, name, namespace, source)
                 found = [_typed(cls, body, primary, readings) for body in bodies] if cls else bodies
             except Exception as error:
                 hide_variables(error)  # like `hides_variables`, which is too slow to apply for each run
@@ -237,6 +261,11 @@ class Secondaries:
             return found if name is _ALL else next(iter(found), None)
 
         return cast(Secondary, secondary)
+
+    def may_be_deleted(self, uid: str) -> bool:
+        """Return whether a watch suggests that the deletion of a reconciled object has begun during its run."""
+        cached = self._store.get(uid)
+        return self._scheduler.take_lost_child(uid) or cached is None or is_deleting(cached)
 
     def check_complete(self, primary: Raw) -> None:
         """Raise `NotSynced` if `secondary()` has left out a forbidden namespace in this call for a primary object."""
@@ -366,6 +395,23 @@ class Secondaries:
         """
         return self._group if handler in self._finalizers else [self]
 
+    def _read_and_note(
+        self,
+        resource: Any,
+        primary: Raw,
+        handler: Handler,
+        child: str | _ALL | None,
+        namespace: str | None,
+        source: object,
+    ) -> list[Body]:
+        found = self._read(resource, primary, handler, child, namespace, source)
+        is_incomplete = child is _ALL or (child and not found)
+        if is_incomplete and (missed := self.missed_reads.get(identity(primary))) is not None:
+            repeat = functools.partial(self._read, resource, primary, handler, child, namespace, source)
+            read = Read(selector_of(name_parts(resource)), set(map(identity, found)), repeat)
+            missed.add(None if child is _ALL else child, read)
+        return found
+
     def _read(
         self,
         resource: Any,
@@ -444,7 +490,7 @@ class Secondaries:
             self.missing_kinds.add(identity(primary), selector)
         dynamic = [member.dynamic for member in members if member.dynamic is not None]
         for one in dynamic:
-            check_read(one, primary, selector, is_reconcile=handler is self._plan.reconcile)
+            check_read(one, primary, selector, is_reconcile=handler is self._plan.reconcile, has_reader=bool(readers))
         if not readers and not unserved:
             if not dynamic:
                 raise _not_watched(self._plan.name, resource, available, reasons)
@@ -467,7 +513,7 @@ class Secondaries:
         own = metadata(primary).get("namespace")
         if namespace is None and child is not _ALL and own in self._named_in(readers, primary, handler, child):
             namespace = own
-        ranked = self._read_all(readers, primary, namespace, None if child is _ALL else child or "")
+        ranked = self._read_all(readers, primary, handler, namespace, None if child is _ALL else child or "")
         if len(readers) > 1:
             # If several watches have an object, prefer a whole body, and then the newest.
             ranked.sort(key=lambda pair: (not pair[0].options.metadata_only, version_number(pair[1]) or 0))
@@ -481,7 +527,7 @@ class Secondaries:
         return [(MetadataBody if id(raw) in partial else Body).taking(msgspec.to_builtins(raw)) for raw in narrowed]
 
     def _read_all(
-        self, readers: list[ObjectReader], primary: Raw, namespace: str | None, name: str | None
+        self, readers: list[ObjectReader], primary: Raw, handler: Handler, namespace: str | None, name: str | None
     ) -> list[tuple[ObjectReader, Raw]]:
         """Return the objects of these readers, each with its reader. Raises `NotSynced`, and has the run repeated."""
         uid = identity(primary)
@@ -491,7 +537,12 @@ class Secondaries:
             for reader in needed:
                 if reader in problems:
                     raise NotSynced(f"{reader.resource.kind_name} {problems[reader]}")
-            return [(reader, raw) for reader in readers for raw in reader.read(primary, namespace, name)]
+            with_detached = self._sees_detached(primary, handler)
+            return [
+                (reader, raw)
+                for reader in readers
+                for raw in reader.read(primary, namespace, name, with_detached=with_detached)
+            ]
         except NotSynced as error:
             is_timed = any(reader in problems or reader.needs_refresh(primary) for reader in needed)
             self._retry(uid, error, is_timed=is_timed)
@@ -506,6 +557,8 @@ class Secondaries:
         readers = [reader for reader in self._readers if reader.resource.kind_key == write.resource.kind_key]
         for reader in readers:
             reader.on_write(write, response, primary)
+        if response is not None and primary in self.missed_reads:
+            self.missed_reads[primary].written.add(identity(response))
         if response is not None and _may_add_child(write):
             self._warn_if_hidden(readers, write.resource, response, primary)
             if written_by is not None and written_by[0] == self._scheduler.full_name:

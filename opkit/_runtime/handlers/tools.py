@@ -135,6 +135,8 @@ class HandlerTools:
                 run.collector_wait,
                 run.own_reads,
                 on_child_write if run.handler is self._plan.reconcile else None,
+                self._secondaries.missed_reads.get(uid),
+                self._secondaries.may_be_deleted if run.handler is self._plan.reconcile else None,
             ),
             calls=run.calls,
             # Not `run` itself: a reference cycle would keep its bodies until the next garbage collection.

@@ -133,6 +133,8 @@ class Secondary(Protocol):
     one. Given an `opkit.Object` subclass or a model class such as `V1Pod`, return instances of it. The result includes
     the operator's own writes. Raises `NotSynced` until the resource is listed.
 
+    A reconcile handler also finds its restored, orphaned and retained children, and by name the released ones.
+
     Pass `namespace` for a child if the object also refers to its kind in another namespace. Otherwise that
     namespace's object with the same name is returned while the child is missing, and opkit logs a warning.
 

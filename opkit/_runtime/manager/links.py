@@ -25,6 +25,7 @@ from opkit._runtime.protection.protected_references import Hop
 from opkit._runtime.protection.protector import Protector, Referrers
 from opkit._runtime.protection.wait_reports import WaitReports
 from opkit._runtime.sources.any_references import KindIndex
+from opkit._runtime.sources.children import Children
 from opkit._runtime.sources.dependents import Dependents
 from opkit._runtime.sources.label_index import LabelIndex
 from opkit._runtime.sources.mapper import Mapper
@@ -32,7 +33,6 @@ from opkit._runtime.sources.reader import SecondaryReader
 from opkit._runtime.sources.referenced import NamespaceSource, Referenced, SelectedNamespaces
 from opkit._runtime.sources.references import ChainedIndex, ReferenceIndex
 from opkit._runtime.sources.relations import PrimaryIndex
-from opkit._runtime.sources.secondary import former_owners, owners
 from opkit._runtime.sources.targets import Target, namespace_targets, targets_in
 
 
@@ -107,11 +107,16 @@ class Linker:
             dynamic.reader = self._attach(link, watch, Dependents(referenced, **self._options(link)))
         return watch
 
-    def _connect_children(self, link: Link, watch: Informer) -> tuple[SecondaryReader, PrimaryIndex]:
+    def _connect_children(self, link: Link, watch: Informer) -> tuple[SecondaryReader, Children]:
         plan, primary = link.controller.plan, link.primary.served_as
-        relate = owners(primary, cross_namespace=plan.cross_namespace)
-        former = former_owners(primary, self._runtime.settings.name) if plan.health else None
-        index = PrimaryIndex(link.secondary.served_as, watch.store, relate, also_triggers=former)
+        index = Children(
+            link.secondary.served_as,
+            watch.store,
+            primary,
+            self._runtime.settings.name,
+            crosses_namespaces=plan.cross_namespace,
+            is_triggered_by_released=bool(plan.health),
+        )
         owner = primary.current.kind_name
         dependents = Dependents(index, owner=owner, crosses_namespaces=plan.cross_namespace, **self._options(link))
         self._connect_keeper(link, watch)

@@ -1,8 +1,8 @@
 """
 Start and stop watches as resources and namespaces appear and disappear.
 
-When a resource or namespace disappears, its watches stop and its objects count as deleted. When a resource's API
-version or CRD changes, its cached objects are kept. See rules 1.15 and 14.1 in the specification.
+When a CRD or namespace is deleted, its watches stop and its objects count as deleted. When a CRD changes, the cached
+objects are kept, even if their version is no longer served. See rules 1.15, 14.1 and 14.3 in the specification.
 """
 
 import asyncio
@@ -18,6 +18,7 @@ from opkit._core.timing.backoff import Backoff
 from opkit._logging import get_logger
 from opkit._registry.plan.parts import Poll
 from opkit._registry.plan.plan import Plan
+from opkit._runtime.cache.freshness import UNKNOWN
 from opkit._runtime.cache.reflector import Reflector, SyncState, blocking_states
 from opkit._runtime.cache.store import Store
 from opkit._runtime.handlers.runtime import Runtime
@@ -329,7 +330,10 @@ class Watches:
             self._sync_states.put(stream, SyncState.of(state))
         if served.selector_exit is not None and state.listed:
             served.selector_exit.on_listed(scope.namespace)
-        progress = served.caches.informers[WatchOptions.of(scope)].progress
+        informer = served.caches.informers[WatchOptions.of(scope)]
+        if state.is_unserved and informer.event_handlers:
+            informer.store.require(None, scope.namespace, UNKNOWN)  # its objects may change in another version
+        progress = informer.progress
         progress.set_synced(scope.namespace, stream.is_synced)
         if scope.namespace is not None:
             progress.set_denied(scope.namespace, state.is_denied and not stream.is_synced)
@@ -444,10 +448,11 @@ def _follow_topology(served: ServedResource, topology: Topology, *, is_served: b
     """Record the namespaces in which a resource is watched, and which of its secondary resources exist."""
     served.selection.namespaces = scopes = _namespaces_of(served.resource, topology)
     for informer in served.caches.informers.values():
+        informer.progress.complete_patterns = topology.complete_patterns if is_served else ["*"]
         informer.progress.set_scopes(scopes if is_served else frozenset())
-    related = [relation.resource for plan in served.plans for relation in plan.relations]
+    relations = [relation for plan in served.plans for relation in plan.relations]
     for controller in served.controllers:
-        controller.secondaries.follow([*controller.plan.owns, *related], topology)
+        controller.secondaries.follow(relations, topology)
 
 
 _VersionlessKey = tuple[ResourceKey, str | None, WatchOptions]

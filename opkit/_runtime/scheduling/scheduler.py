@@ -9,6 +9,7 @@ from collections.abc import Callable
 from opkit._core.api.body import is_deleting, metadata
 from opkit._core.api.resource import TrackedResource
 from opkit._core.reconcile.triggers import Trigger
+from opkit._runtime.cache.freshness import UNKNOWN
 from opkit._runtime.cache.predicates import PredicateChain
 from opkit._runtime.cache.store import Change, ChangeType
 from opkit._runtime.observers.decision_log import DecisionLog
@@ -69,6 +70,8 @@ class Scheduler:
         """The callbacks for each change of a secondary object that queues a reconcile. They get the primary UID."""
         self._unsynced = SyncWaits()
         """The UIDs of the objects that wait for the cache of a secondary resource to sync."""
+        self._lost_child: set[str] = set()
+        """The UIDs of the objects that have lost a child since they were last read for that reason."""
 
     def add_change(self, change: Change, *, follows_delete: bool) -> bool:
         """
@@ -137,6 +140,17 @@ class Scheduler:
                 for listener in self.secondary_listeners:
                     listener(uid, change)
 
+    def note_lost_child(self, uid: str) -> None:
+        """Have an object read before its next run, because it may have lost a child by being deleted (rule 13.18)."""
+        if uid in self._selector.store:
+            self._lost_child.add(uid)
+
+    def take_lost_child(self, uid: str) -> bool:
+        """Return whether an object has lost a child since the last call. The caller must then read the object."""
+        has_lost = uid in self._lost_child
+        self._lost_child.discard(uid)
+        return has_lost
+
     def schedule_named(
         self, name: str, namespace: str | None, after: float, trigger: Trigger, by: str | None = None
     ) -> bool:
@@ -183,6 +197,9 @@ class Scheduler:
         """Record the start of a reconcile, whose writes pass its priority on to the reconciles that they trigger."""
         if self._predicates.unreconciled:
             self._predicates.seen(request.key)
+        # Only now, because the response to an earlier run's write may be older than the deletion.
+        if self.take_lost_child(request.key) and (raw := self._selector.store.get(request.key)) is not None:
+            self._selector.store.require(metadata(raw)["name"], metadata(raw).get("namespace"), UNKNOWN)
         self._low_runs.note_start((self.full_name, request.key), is_low=request.low_priority)
 
     def is_running(self, uid: str) -> bool:
@@ -192,6 +209,7 @@ class Scheduler:
     def cancel(self, uid: str) -> None:
         """Drop an object's queued reconcile, and forget the priority of its last one."""
         self._queue.queue.cancel(uid)
+        self._lost_child.discard(uid)
         self._low_runs.forget((self.full_name, uid))  # a delete handler's writes have the same `written_by`
 
     def _awaits_first_run(self, uid: str) -> bool:
@@ -220,6 +238,9 @@ class SharedScheduler(Scheduler):
 
     def schedule_for_late_error(self, uid: str) -> None:
         """Do nothing, because a worker reads the object before each run, or after an earlier attempt."""
+
+    def note_lost_child(self, uid: str) -> None:
+        """Do nothing, because the object is read before each run."""
 
     def wait_for_sync(self, uid: str, lists: AwaitedLists | None) -> None:
         """Do nothing, because a worker lists the secondary objects from the API server."""

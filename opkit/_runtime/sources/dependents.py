@@ -7,7 +7,8 @@ have their own filters, and no default filters (see rule 2.18 in the specificati
 
 from collections.abc import Callable, Collection, Iterable
 
-from opkit._core.api.body import Raw
+from opkit._core.api.body import Raw, is_deleting
+from opkit._core.api.owner_references import references_of
 from opkit._core.api.resource import Resource
 from opkit._core.bounded_dict import BoundedDict
 from opkit._runtime.cache.predicates import PredicateChain
@@ -107,9 +108,12 @@ class Dependents:
         return self._kopf_state.is_only_change(change.body, change.old)
 
     def _trigger(self, primaries: Iterable[Key], source: Name, change: Change | None) -> None:
-        for key in primaries:
-            if uid := key if isinstance(key, str) else self._scheduler.uid_of(key[1], key[0]):
-                self._scheduler.schedule_for_secondary(uid, self.resource.kind, *source, change)
+        may_be_collected = self.owner is not None and (change is None or _may_follow_owners_deletion(change))
+        uids = (key if isinstance(key, str) else self._scheduler.uid_of(key[1], key[0]) for key in primaries)
+        for uid in dict.fromkeys(filter(None, uids)):
+            if may_be_collected:
+                self._scheduler.note_lost_child(uid)
+            self._scheduler.schedule_for_secondary(uid, self.resource.kind, *source, change)
 
     def track(self, raw: Raw, is_late: bool) -> None:
         """
@@ -156,3 +160,9 @@ class Dependents:
         if isinstance(key, str):
             return key == written_by[1]
         return self._scheduler.uid_of(key[1], key[0]) == written_by[1]
+
+
+def _may_follow_owners_deletion(change: Change) -> bool:
+    """Return whether a child was deleted or orphaned, as the garbage collector would do."""
+    is_orphaned = change.old is not None and len(references_of(change.body)) < len(references_of(change.old))
+    return is_orphaned or change.type is ChangeType.DELETED or is_deleting(change.body)

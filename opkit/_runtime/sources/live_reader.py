@@ -10,6 +10,7 @@ from opkit._core.api.body import Raw, identity, is_deleting, metadata
 from opkit._core.api.marks import GROUP_LABEL, OWNER_LABEL
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.watch import WatchOptions
+from opkit._core.bounded_dict import BoundedDict
 from opkit._core.config.settings import WatchSettings
 from opkit._runtime.cache.informer import Informer
 from opkit._runtime.cache.progress import Scope, WatchProgress
@@ -20,12 +21,14 @@ from opkit._runtime.sources.dependents import Dependents
 from opkit._runtime.sources.overlay import Overlay
 from opkit._runtime.sources.reader import SecondaryReader, both_selectors
 from opkit._runtime.sources.resolved_references import ResolvedSelector
-from opkit._runtime.sources.secondary import Lookup
+from opkit._runtime.sources.secondary import Lookup, Name, name_of
 from opkit._runtime.writer.concurrency import map_concurrently
 from opkit._runtime.writer.writer import Writer
 
 # A list of this many children is cheap, and does not depend on the watch.
 _FEW_CHILDREN = 10
+
+_MAX_OWNERS = 10_000
 
 
 class LiveReader(SecondaryReader):
@@ -49,6 +52,8 @@ class LiveReader(SecondaryReader):
         """By primary UID: the namespaces that were listed for the active reconcile."""
         self._denied_for: dict[str, set[Scope]] = {}
         """By primary UID: the namespaces whose lists were forbidden in the active reconcile."""
+        self._shown: BoundedDict[str, set[Name]] = BoundedDict(_MAX_OWNERS)
+        """By primary UID: the children that an apply has found, and that the lists may lack."""
 
     def needs_refresh(self, primary: Raw) -> bool:
         return True
@@ -75,6 +80,9 @@ class LiveReader(SecondaryReader):
         for name in names:
             if name[0] in namespaces:
                 await self._list(name, snapshot)
+        for name in sorted(self._shown.get(uid, ()), key=str):
+            if not snapshot.uids(*name):
+                await self._list(name, snapshot, primary)
         for selector in self._references(primary).selectors:
             await self._list_matches(primary, selector)
 
@@ -119,6 +127,10 @@ class LiveReader(SecondaryReader):
         if response is not None or primary is not None:
             super().on_write(write, response, primary)
 
+    def show(self, raw: Raw, primary: Raw) -> None:
+        super().show(raw, primary)
+        self._shown[identity(primary)] = {*self._shown.get(identity(primary), ()), name_of(raw)}
+
     def _read_known(
         self, primary: Raw, required: list[str | None] | None = None, lookup: Lookup | None = None
     ) -> list[Raw]:
@@ -156,10 +168,10 @@ class WatchingLiveReader(LiveReader):
     """
 
     async def children(self, primary: Raw, labels: str, *, is_refreshed: bool, is_reconcile: bool) -> list[Raw]:
-        is_list_costly = labels == GROUP_LABEL and not is_refreshed and len(self._index or ()) > _FEW_CHILDREN
+        is_list_costly = labels == GROUP_LABEL and not is_refreshed and len(self._children or ()) > _FEW_CHILDREN
         if is_list_costly and is_reconcile and self._is_triggered_by_children(primary):
             await SecondaryReader.refresh(self, primary)  # lists only what may be stale, as after a failover
-            return self._merge(self._overlay, self._relation.cached(primary), primary, None)
+            return self._attached(self._merge(self._overlay, self._relation.cached(primary), primary, None), primary)
         return await super().children(primary, labels, is_refreshed=is_refreshed, is_reconcile=is_reconcile)
 
     def _is_triggered_by_children(self, primary: Raw) -> bool:

@@ -22,10 +22,10 @@ from opkit._runtime.cache.informer import Informer
 from opkit._runtime.cache.progress import Scope, version_number
 from opkit._runtime.observers.observer import Write
 from opkit._runtime.scheduling.sync_waits import AwaitedLists, WatchKey
+from opkit._runtime.sources.children import Children
 from opkit._runtime.sources.dependents import Dependents
 from opkit._runtime.sources.overlay import Overlay, is_removed
 from opkit._runtime.sources.referenced import Referenced
-from opkit._runtime.sources.relations import PrimaryIndex
 from opkit._runtime.sources.resolved_references import NO_REFERENCES, ResolvedReferences
 from opkit._runtime.sources.secondary import Lookup, name_of
 from opkit._runtime.writer.concurrency import map_concurrently
@@ -66,8 +66,8 @@ class SecondaryReader:
         """The reader of the Namespaces that this one's namespace selectors match."""
         self._dependents = dependents
         self._relation = dependents.relation
-        self._index = self._relation if isinstance(self._relation, PrimaryIndex) else None
-        """The relation, if the secondary objects name their primary objects."""
+        self._children = self._relation if isinstance(self._relation, Children) else None
+        """The relation, if the primary objects own their secondary objects."""
         self._referenced = self._relation if isinstance(self._relation, Referenced) else None
         """The relation, if the primary objects name their secondary objects."""
         self._progress = watch.progress
@@ -90,7 +90,6 @@ class SecondaryReader:
         """The namespaces whose last list by `refresh` was forbidden. An open watch outlives its permission."""
         self._unwatched: set[Scope] = set()
         """The unwatched namespaces in which this process has written secondary objects."""
-        self._has_warned_of_reference = False
         self._refreshing = asyncio.Lock()
         self._changes = 0
         """The number of writes, lists and notices from the watch, each of which may change the result of `read`."""
@@ -116,11 +115,14 @@ class SecondaryReader:
         watch = (self._progress.scopes, len(self._progress.synced), len(self._progress.denied), len(self._denied))
         return self._changes, self._dependents.changes, len(self._unknown), watch, self._revision_of_inputs()
 
-    def read(self, primary: Raw, namespace: str | None = None, name: str | None = None) -> list[Raw]:
+    def read(
+        self, primary: Raw, namespace: str | None = None, name: str | None = None, *, with_detached: bool = False
+    ) -> list[Raw]:
         """Return a primary object's secondary objects, at least those with a namespace and name. Raises `NotSynced`."""
         uid, kind = identity(primary), self.resource.kind_name
         if self._referenced is not None:
             self._referenced.check(primary)
+            self._check_watched(primary, namespace, name)
         if uid in self._unknown:
             raise NotSynced(
                 f"a write to {kind} failed with an unknown outcome; they are listed again before the next reconcile"
@@ -131,12 +133,31 @@ class SecondaryReader:
         if name is not None and (is_narrowed or not denied):
             lookup = Lookup(name, namespace if self.resource.namespaced else None)
         found = self._read_known(primary, [namespace] if is_narrowed else None, lookup)
+        if with_detached and self._children is not None:
+            found = self._children.own(found, primary, with_released=name is not None)
+        else:
+            found = self._attached(found, primary)
         if denied:
             # The last known objects of a forbidden namespace may be outdated, but must not look deleted.
             needed = {namespace} if is_narrowed else {metadata(raw).get("namespace") for raw in found}
             if needed & denied:
                 raise self._forbidden_error(needed & denied)
         return found
+
+    def _attached(self, found: list[Raw], primary: Raw) -> list[Raw]:
+        return found if self._children is None else self._children.attached(found, primary)
+
+    def _check_watched(self, primary: Raw, namespace: str | None, name: str | None) -> None:
+        """Raise `NotSynced` if a read asks for a referenced object that may exist in an unwatched namespace."""
+        scopes, references = self._scopes(metadata(primary).get("namespace")), self._references(primary)
+        if None in scopes:
+            return
+        for needed in sorted(references.namespaces_for(name) - scopes, key=str):
+            if needed is not None and namespace in (None, needed) and not self._progress.is_missing(needed):
+                raise NotSynced(
+                    f"{self.resource.kind_name} in namespace {needed} can't be read, because the operator does not "
+                    "watch it; add it with --watch-namespace, or refer to another namespace"
+                )
 
     def referenced(self, primary: Raw) -> tuple[tuple[str | None, str], ...]:
         """Return the names that a references function gives. Raises `NotSynced` or `PermanentError`."""
@@ -224,9 +245,7 @@ class SecondaryReader:
         scopes = self._progress.scopes
         unsynced = self._progress.unsynced
         if required is None:
-            # Finding the namespaces also warns of references to unwatched ones.
-            is_watched = None in scopes or self._references(primary).named_namespaces <= scopes
-            if not unsynced and (is_watched or self._has_warned_of_reference):
+            if not unsynced:
                 return set()
             required = self._namespaces(primary, unsynced)
         unsynced = unsynced.intersection(map(self._progress.scope_of, required) if None in scopes else required)
@@ -272,19 +291,26 @@ class SecondaryReader:
         A child that the cache lacks triggers another reconcile when it arrives. Raises `NotSynced` or `ApiError`.
         """
         # A namespace that can't be listed must not keep the children in the others from being pruned.
-        return self._read_known(primary, [] if self._dependents.crosses_namespaces else None)
+        return self._attached(self._read_known(primary, [] if self._dependents.crosses_namespaces else None), primary)
 
     def count(self, uid: str) -> int | None:
         """Return the number of an owner's children, or `None` unless the cache has all that `children` would return."""
         is_complete = self.is_cached and not self._progress.unsynced and self._overlay.is_empty()
-        return self._index.count(uid) if is_complete and self._index is not None else None
+        return self._children.count(uid) if is_complete and self._children is not None else None
 
     def _belonging(self, raw: Raw, primary: Raw) -> Iterable[Raw]:
+        if self._children is not None:
+            return self._children.attached([raw], primary)
         namespace, name = name_of(raw)
         keys = self._relation.keys_of(primary, Lookup(name, namespace))
         if set(keys).isdisjoint(self._relation.lookup_keys(raw)):
             return ()
         return self._references(primary).narrow([raw])
+
+    def _may_be_read(self, raw: Raw, primary: Raw) -> bool:
+        if self._children is not None:
+            return bool(self._children.own([raw], primary, with_released=True))
+        return bool(self._belonging(raw, primary))
 
     def includes(self, raw: Raw, primary: Raw) -> bool:
         """Return whether an object is watched as one of a primary object's secondary objects."""
@@ -354,8 +380,7 @@ class SecondaryReader:
         if self._referenced is None or not scopes:
             return sorted(candidates, key=str)
         wanted = set(self._references(primary).named_namespaces)
-        if None not in scopes and not wanted <= scopes:
-            self._warn_of_reference(primary, min(map(str, wanted - scopes)))
+        if None not in scopes:
             wanted &= scopes
         return sorted(wanted | self._selected(primary, candidates), key=str)
 
@@ -367,18 +392,6 @@ class SecondaryReader:
     def _scopes(self, namespace: str | None) -> frozenset[Scope]:
         """Return the namespaces in which to look for the secondary objects of a primary object in `namespace`."""
         return self._progress.scopes
-
-    def _warn_of_reference(self, primary: Raw, namespace: str) -> None:
-        if not self._has_warned_of_reference:
-            self._has_warned_of_reference = True
-            logger.warning(
-                "%s %s refers to a %s in the namespace %s, which is not watched, so secondary() omits it and its "
-                "changes trigger no reconcile. Add the namespace with --watch-namespace.",
-                primary.get("kind"),
-                reference(primary),
-                self.resource.kind,
-                namespace,
-            )
 
     async def _list(
         self, query: _Query, overlay: Overlay, primary: Raw | None = None, labels: str | None = None
@@ -393,7 +406,7 @@ class SecondaryReader:
 
         def take(raw: Raw) -> None:
             missing.discard(identity(raw))
-            if primary is None or self._belonging(raw, primary):
+            if primary is None or self._may_be_read(raw, primary):
                 self._put(overlay, raw)
 
         version = await self._stream(query, options, take)
@@ -446,6 +459,11 @@ class SecondaryReader:
             uid = metadata(response).get("uid") or (response.get("details") or {}).get("uid")
             for one in [uid] if uid else overlay.uids(write.namespace, write.name):
                 overlay.delete(one)
+
+    def show(self, raw: Raw, primary: Raw) -> None:
+        """Record a child that an apply has found on the API server, so that the next run can read it."""
+        for overlay in self._overlays():
+            self._put(overlay, raw, is_selected=self.options.selects(raw))
 
     def _is_tracked(self, write: Write, response: Raw | None, primary: str | None) -> bool:
         """

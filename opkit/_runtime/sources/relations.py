@@ -67,12 +67,8 @@ class Relation(abc.ABC):
 class PrimaryIndex(Relation):
     """Index secondary objects by the primary objects that they name, through owner references or a mapper."""
 
-    def __init__(
-        self, resource: TrackedResource, store: Store, relate: Relate, *, also_triggers: Relate | None = None
-    ) -> None:
+    def __init__(self, resource: TrackedResource, store: Store, relate: Relate) -> None:
         super().__init__(resource, store, relate)
-        self._also_triggers = also_triggers
-        """A function that returns further primary objects, whose `secondary()` does not show the object."""
         self._keys: dict[str, tuple[Key, ...]] = {}
         self._uids: dict[Key, set[str] | tuple[str]] = {}
         """Most primary objects have one object of a kind, and a tuple is a quarter the size of a set."""
@@ -83,10 +79,7 @@ class PrimaryIndex(Relation):
         after = self.related(change.body, before)
         self._move(change.uid, before, () if change.type is ChangeType.DELETED else after)
         # An object that moves to another primary object also affects the old one.
-        concerned = {*before, *after}
-        if self._also_triggers is not None:
-            concerned.update(self._also_triggers(change.body), self._also_triggers(change.old or {}))
-        return [(change, concerned)]
+        return [(change, {*before, *after})]
 
     def forget(self, uid: str) -> None:
         self._move(uid, self._keys.get(uid, ()), ())
@@ -125,9 +118,13 @@ class PrimaryIndex(Relation):
         return str(meta.get("uid")), (meta.get("namespace"), str(meta.get("name")))
 
     def cached(self, primary: Raw, lookup: Lookup | None = None) -> list[Raw]:
-        # Owners are indexed by UID, and the results of a mapper by name.
-        uid_key, name_key = self.keys_of(primary)
-        uids: Collection[str] = self._uids.get(uid_key) or self._uids.get(name_key, ())
+        by_uid, by_name = (self._uids.get(key, ()) for key in self.keys_of(primary))
+        return [
+            *self._among(by_uid, lookup),
+            *(raw for raw in self._among(by_name, lookup) if identity(raw) not in by_uid),
+        ]
+
+    def _among(self, uids: Collection[str], lookup: Lookup | None) -> list[Raw]:
         if lookup is not None and len(uids) > 1 and len(namespaces := self._namespaces_with(lookup)) < len(uids):
             names = self.store.names()
             uids = [uid for namespace in namespaces if (uid := names.get((namespace, lookup.name), "")) in uids]

@@ -58,6 +58,13 @@ class ResolvedReferences:
         """Return the namespaces in which a name is referred to."""
         return self._by_name.get(name, ())
 
+    def namespaces_for(self, name: str | None) -> Set[str | None]:
+        """Return those of `named_namespaces` in which a read by name, or with `None` a list, may find an object."""
+        if name is None:
+            return self.named_namespaces
+        selected = (selector.query.namespace for selector in self.selectors)
+        return self.named_namespaces & {*self.namespaces_of(name), *selected}
+
     def names_for(self, lookup: Lookup | None) -> tuple[Name, ...]:
         """Return the names that a lookup asks for, or without one all names."""
         if lookup is None:

@@ -5,10 +5,9 @@ from typing import Any, NamedTuple
 
 from opkit._core.api.body import Raw, metadata
 from opkit._core.api.children import is_kept, labeled_owner_of
-from opkit._core.api.owner_references import controller_of
 from opkit._core.api.resource import TrackedResource
 from opkit._core.safe_text import safe_repr
-from opkit._runtime.children.marks import recorded_owner
+from opkit._runtime.children.marks import owner_in_origin
 
 Name = tuple[str | None, str]
 """A namespace and a name."""
@@ -30,6 +29,8 @@ class Lookup(NamedTuple):
 def owners(resource: TrackedResource, *, cross_namespace: bool = False) -> Relate:
     """
     Return a function that returns the UIDs of an object's owners of the kind `resource`, whether controlling or not.
+
+    For a child without an owner reference, it adds the owner's name, which outlasts the UID.
     """
 
     def relate(raw: Raw) -> list[Key]:
@@ -40,21 +41,12 @@ def owners(resource: TrackedResource, *, cross_namespace: bool = False) -> Relat
                 version = owner.get("apiVersion")
                 if version == primary.api_version or str(version or "").rpartition("/")[0] == primary.group:
                     found.append(str(uid))
-        may_be_retained = not found and is_kept(raw)
-        if (cross_namespace or may_be_retained) and (uid := labeled_owner_of(raw)) is not None:
+        is_referenced = bool(found)
+        if (cross_namespace or (not is_referenced and is_kept(raw))) and (uid := labeled_owner_of(raw)) is not None:
             found.append(uid)
+        if not is_referenced and (name := owner_in_origin(raw, primary)) is not None:
+            found.append(name)
         return found
-
-    return relate
-
-
-def former_owners(resource: TrackedResource, operator: str) -> Relate:
-    """Return a function that returns the name of the object from which a child was released."""
-
-    def relate(raw: Raw) -> list[Key]:
-        is_released = is_kept(raw) and labeled_owner_of(raw) is None and controller_of(raw) is None
-        owner = recorded_owner(raw, operator, resource.current) if is_released else None
-        return [] if owner is None else [name_of(owner)]
 
     return relate
 

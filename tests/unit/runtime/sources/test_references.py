@@ -102,11 +102,43 @@ def test_a_pair_names_another_namespace(event_injector, reader):
     assert seen(op) == ["default/y=1", "kube-public/x=1"]
 
 
-def test_an_unwatched_namespace_is_reported(event_injector, reader, caplog):
-    op = event_injector(reader, namespaces=["default"])
-    op.add("apps", "a", spec={"refs": [["kube-public", "x"]]})
+@pytest.mark.rule("13.11")
+@pytest.mark.parametrize("target", [("platform", "x"), opkit.select({"a": "b"}, namespace="platform")], ids=type)
+@pytest.mark.parametrize("arguments", [{}, {"name": "x"}, {"name": "x", "namespace": "platform"}], ids=str)
+def test_a_reference_to_an_unwatched_namespace_cannot_be_read(event_injector, registry, target, arguments):
+    opkit.references("secrets", of=APPS, registry=registry)(lambda: target)
+    opkit.reconcile(*APPS, registry=registry)(lambda secondary: secondary("secrets", **arguments))
+    op = event_injector(registry, namespaces=["default", "team-*"])
+    op.add("apps", "a", spec={})
+    op.drain()
+    (call,) = op.calls()
+    assert isinstance(call.error, opkit.NotSynced)
+    assert "in namespace platform can't be read" in str(call.error)
+
+
+@pytest.mark.rule("13.11")
+def test_other_reads_work_beside_a_reference_to_an_unwatched_namespace(event_injector, registry):
+    opkit.references("secrets", of=APPS, registry=registry)(lambda: ["x", "y", ("platform", "x"), ("platform", "z")])
+
+    @opkit.reconcile(*APPS, registry=registry)
+    def reconcile(secondary, patch):
+        found = [secondary("secrets", "x"), secondary("secrets", "y"), *secondary("secrets", namespace="default")]
+        patch.status["seen"] = [one.name if one else "" for one in found]
+
+    op = event_injector(registry, namespaces=["default"])
+    op.add("secrets", "x")
+    op.add("apps", "a", spec={})
     op.settle()
-    assert "refers to a Secret in the namespace kube-public, which is not watched" in caplog.text
+    assert seen(op) == ["x", "", "x"]
+
+
+@pytest.mark.rule("13.11")
+@pytest.mark.parametrize("pattern", ["team-*", "team-b"])
+def test_a_missing_namespace_that_would_be_watched_is_empty(event_injector, reader, pattern):
+    op = event_injector(reader, namespaces=["default", pattern])
+    op.add("apps", "a", spec={"refs": [["team-b", "x"]]})
+    op.settle()
+    assert seen(op) == []
 
 
 def test_a_cluster_scoped_object_can_be_referenced(event_injector, registry):

@@ -1,0 +1,81 @@
+"""
+Relate owners to their children, also to the detached ones (rule 13.14).
+
+A child is *detached* if `cluster.sync` would treat it as the owner's, although nothing on it has the owner's UID. It
+was restored, cloned, orphaned, released, or retained for a former owner.
+"""
+
+from collections.abc import Iterable
+
+from opkit._core.api.body import Raw, identity, metadata
+from opkit._core.api.children import annotation_of
+from opkit._core.api.marks import KEEP_ANNOTATION
+from opkit._core.api.resource import TrackedResource
+from opkit._runtime.cache.store import Change, Store
+from opkit._runtime.children.decisions import is_own, is_released
+from opkit._runtime.children.marks import RETAINED, is_cross_namespace, read_marks
+from opkit._runtime.sources.relations import Concerned, PrimaryIndex
+from opkit._runtime.sources.secondary import Key, Lookup, name_of, owners
+
+
+class Children(PrimaryIndex):
+    """Index the objects of an owned resource by the UIDs of their owners, and detached ones by their owner's name."""
+
+    def __init__(
+        self,
+        resource: TrackedResource,
+        store: Store,
+        owner: TrackedResource,
+        operator: str,
+        *,
+        crosses_namespaces: bool,
+        is_triggered_by_released: bool,
+    ) -> None:
+        super().__init__(resource, store, owners(owner, cross_namespace=crosses_namespaces))
+        self._is_triggered_by_released = is_triggered_by_released
+        self._operator = operator
+        self._crosses_namespaces = crosses_namespaces
+
+    def update(self, change: Change) -> Concerned:
+        concerned = super().update(change)
+        if self._is_triggered_by_released or annotation_of(change.body, KEEP_ANNOTATION) in (None, RETAINED):
+            return concerned
+        return [(seen_as, [key for key in keys if isinstance(key, str)]) for seen_as, keys in concerned]
+
+    def lookup_keys(self, raw: Raw) -> tuple[Key, ...]:
+        return tuple(dict.fromkeys([*self.related(raw), name_of(raw)]))
+
+    def keys_of(self, primary: Raw, lookup: Lookup | None = None) -> tuple[Key, ...]:
+        keys = super().keys_of(primary)
+        return keys if lookup is None else (*keys, self._place_of(lookup, primary))
+
+    def cached(self, primary: Raw, lookup: Lookup | None = None) -> list[Raw]:
+        found = super().cached(primary, lookup)
+        if lookup is not None:
+            namespace, name = self._place_of(lookup, primary)
+            if (named := self.store.find(name, namespace)) is not None and identity(named) not in map(identity, found):
+                found.append(named)
+        return found
+
+    def _place_of(self, lookup: Lookup, owner: Raw) -> tuple[str | None, str]:
+        """Return where to look for a child whose `opkit/origin` is missing, or names another namespace."""
+        if not self.resource.current.namespaced:
+            return None, lookup.name
+        return lookup.namespace or metadata(owner).get("namespace"), lookup.name
+
+    def attached(self, found: Iterable[Raw], owner: Raw) -> list[Raw]:
+        """Return those of these objects that have an owner's UID."""
+        uid = identity(owner)
+        return [raw for raw in found if uid in self.related(raw)]
+
+    def own(self, found: Iterable[Raw], owner: Raw, *, with_released: bool) -> list[Raw]:
+        """Return those of these objects that are an owner's children, attached or not."""
+        uid = identity(owner)
+        return [raw for raw in found if uid in self.related(raw) or self._is_detached(raw, owner, with_released)]
+
+    def _is_detached(self, raw: Raw, owner: Raw, with_released: bool) -> bool:
+        is_outside = is_cross_namespace(owner, raw)
+        if is_outside and not self._crosses_namespaces:
+            return False
+        marks = read_marks(raw, self._operator, owner, recognizes_clones=True)
+        return is_own(marks, is_cross_namespace=is_outside) and (with_released or not is_released(marks))
