@@ -5,6 +5,8 @@ import http.client
 import http.server
 import threading
 
+import yaml
+
 
 class LaggingProxy(http.server.ThreadingHTTPServer):
     """Forward requests with the client's own credentials. Use it as a context manager."""
@@ -22,6 +24,13 @@ class LaggingProxy(http.server.ThreadingHTTPServer):
     def __exit__(self, *_):
         self.shutdown()
         self.server_close()
+
+    def kubeconfig(self, server, folder):
+        """Write a copy of a server's kubeconfig that uses this proxy, and return its path."""
+        kubeconfig = yaml.safe_load(server.kubeconfig.read_text())
+        kubeconfig["clusters"][0]["cluster"] = {"server": self.url}
+        (folder / "kubeconfig").write_text(yaml.safe_dump(kubeconfig))
+        return folder / "kubeconfig"
 
     @contextlib.contextmanager
     def lagging(self, *plurals):

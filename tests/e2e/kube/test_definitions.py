@@ -174,3 +174,33 @@ def test_crd_recreated_with_another_scope_is_a_new_resource(running, registry, d
         eventually(lambda: one.api.post(path, body).status in (201, 409))
         eventually(lambda: one.api.get(f"{path}/a").body.get("status") == {"seen": True}, 40)
     assert rows == [("run", namespace), ("gone", namespace), ("run", None)]
+
+
+@pytest.mark.rule("14.3")
+def test_a_version_that_is_no_longer_served_deletes_nothing(running, registry, defined, things):
+    one = defined(version("v1", storage=True), version("v1beta1"))
+    old, events = (GROUP, "v1beta1", one.plural), []
+    opkit.references(*old, of=(GROUP, "v1", "things"), registry=registry)(lambda: "a")
+    opkit.reconcile(*old, registry=registry)(lambda: None)
+
+    @opkit.delete(*old, registry=registry)
+    def deleted():
+        events.append("deleted")
+
+    @opkit.reconcile(GROUP, "v1", "things", controller="reader", registry=registry)
+    def read(secondary):
+        try:
+            events.append("found" if secondary(old, "a") else "absent")
+        except opkit.NotSynced:
+            events.append("unknown")
+        return opkit.success(requeue_after=0.2)
+
+    one.things.create("a")
+    things.create("reader")
+    with running(registry):
+        eventually(lambda: "found" in events)
+        one.offer(version("v1", storage=True), version("v1beta1", served=False))
+        eventually(lambda: "unknown" in events, 60)
+        assert set(events) == {"found", "unknown"}
+        one.api.delete(one.path).ok()
+        eventually(lambda: {"deleted", "absent"} <= set(events), 60)

@@ -63,10 +63,7 @@ def test_only_an_orphan_deletion_keeps_the_children(site, registry, tmp_path, wr
 
     things.create("a")
     with LaggingProxy(api) as proxy:
-        kubeconfig = yaml.safe_load(server.kubeconfig.read_text())
-        kubeconfig["clusters"][0]["cluster"] = {"server": proxy.url}
-        (tmp_path / "kubeconfig").write_text(yaml.safe_dump(kubeconfig))
-        with Running(registry, tmp_path / "kubeconfig", None, [things.namespace]) as running:
+        with Running(registry, proxy.kubeconfig(server, tmp_path), None, [things.namespace]) as running:
             eventually(lambda: running.watcher.ended("reconcile"))
             running.quiet(0.3)
             before = children()

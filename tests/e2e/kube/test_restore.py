@@ -9,6 +9,7 @@ import yaml
 import opkit
 from tests.e2e.requirements import kube_version
 from tests.support.client import eventually, unique
+from tests.support.lagging_proxy import LaggingProxy
 
 from .collector import server_with_collector
 from .conftest import GROUP, Running, Things
@@ -63,7 +64,7 @@ class Scenario:
             api.post("/api/v1/namespaces", {"metadata": {"name": namespace}}).ok(201)
 
     @contextlib.contextmanager
-    def operator(self, installation):
+    def operator(self, installation, kubeconfig=None):
         """Run the operator from its first successful reconcile, and check that no run fails."""
         registry = opkit.Registry()
 
@@ -72,7 +73,7 @@ class Scenario:
             await cluster.sync(children_of(spec))
 
         self.monkeypatch.setenv("OPKIT_INSTALLATION", installation)
-        with Running(registry, self.site.server.kubeconfig, None, self.namespaces) as running:
+        with Running(registry, kubeconfig or self.site.server.kubeconfig, None, self.namespaces) as running:
             eventually(lambda: running.watcher.ended("reconcile"))
             running.quiet(0.3)
             yield running
@@ -192,15 +193,23 @@ def test_restored_children_are_updated_and_deleted_with_their_owner(scenario, co
 
 @pytest.mark.rule("13.29")
 @pytest.mark.parametrize(("cascade", "kept"), [("orphan", [*OWNED, "mirror"]), ("foreground", [])])
-def test_a_restored_owner_can_be_deleted_in_the_other_modes(scenario, cascade, kept):
+def test_a_restored_owner_can_be_deleted_in_the_other_modes(scenario, tmp_path, cascade, kept):
     backup = scenario.export()
     scenario.lose_everything()
     scenario.restore(backup, "create")
     # No controller removes this finalizer here, and a foreground deletion would wait for it.
     assert scenario.stored()["data"]["metadata"]["finalizers"] == ["kubernetes.io/pvc-protection"]
     scenario.api.patch(f"{scenario.path('persistentvolumeclaims')}/data", {"metadata": {"finalizers": None}}).ok()
-    with scenario.operator("new"):
-        scenario.site.kubectl("delete", "things/shop", "-n", scenario.things.namespace, f"--cascade={cascade}")
+    with (
+        LaggingProxy(scenario.api) as proxy,
+        scenario.operator("new", proxy.kubeconfig(scenario.site.server, tmp_path)) as running,
+    ):
+        with proxy.lagging("things"):  # the events of the children arrive first
+            arguments = ["things/shop", "-n", scenario.things.namespace, f"--cascade={cascade}", "--wait=false"]
+            scenario.site.kubectl("delete", *arguments)
+            eventually(lambda: not owners_of(scenario.stored().get("web", {"metadata": {}})), 60)
+            running.quiet()
+        eventually(lambda: not scenario.things.exists("shop"), 60)
         eventually(lambda: set(scenario.stored([*OWNS, ANCHORS])) == {"password", "released", *kept}, 60)
     assert not any(owners_of(body) for body in scenario.stored().values())
 
@@ -262,3 +271,35 @@ def test_a_clone_in_other_namespaces_owns_only_its_own_children(scenario, site, 
         eventually(lambda: set(clone.stored([*OWNS, ANCHORS])) == {"password", "released"}, 60)
     assert clone.stored()["password"]["data"] == originals["password"]["data"]
     assert scenario.stored() == originals
+
+
+@pytest.mark.rule("13.14")
+@pytest.mark.parametrize("story", ["retained", "released", "orphaned", "restored"])
+def test_a_generated_password_survives(site, monkeypatch, story):
+    scenario = Scenario(*site, monkeypatch)
+    things, registry = scenario.things, opkit.Registry()
+
+    @opkit.reconcile(GROUP, "v1", "things", owns=["secrets"], registry=registry)
+    async def reconcile(spec, secondary, cluster, patch):
+        stored = secondary("secrets", "login")
+        login = manifest("Secret", "login", data=stored["data"] if stored else {"key": secrets.token_hex()})
+        await cluster.sync([opkit.retain(login) if story == "retained" else login])
+        patch.status["size"] = spec["size"]
+
+    with Running(registry, scenario.site.server.kubeconfig, None, scenario.namespaces):
+        things.create("shop", {"size": 1})
+        eventually(lambda: things.get("shop").get("status"))
+        before = scenario.stored()["login"]
+        if story == "released":
+            release = {"metadata": {"annotations": {"opkit/keep": "true"}, "ownerReferences": None}}
+            scenario.api.patch(f"{scenario.path('secrets')}/login", release).ok()
+            things.patch("shop", {"spec": {"size": 2}})
+        else:
+            policy = "Orphan" if story == "orphaned" else "Foreground"
+            scenario.api.delete(f"{things.path}/shop", {"propagationPolicy": policy}).ok()
+            eventually(lambda: not things.exists("shop"), 60)
+            if story == "restored":
+                scenario.restore([{"apiVersion": "v1", "kind": "Secret", **before}], "create")
+            things.create("shop", {"size": 2})
+        eventually(lambda: things.get("shop").get("status") == {"size": 2})
+    assert scenario.stored()["login"]["data"] == before["data"]

@@ -29,6 +29,13 @@ CRD = {
     },
 }
 
+PLANS = ("example.com", "v1", "plans")
+PLAN_CRD = copy.deepcopy(CRD)
+PLAN_CRD["metadata"]["name"] = "plans.example.com"
+PLAN_CRD["spec"]["names"] = {"plural": "plans", "kind": "Plan"}
+PLAN = {"apiVersion": "example.com/v1", "kind": "Plan", "metadata": {"name": "basic"}}
+"""The object that every widget refers to. It is never deleted."""
+
 _VOLUME = {"accessModes": ["ReadWriteOnce"]}
 KINDS = {
     "configmaps": {"kind": "ConfigMap"},
@@ -74,11 +81,13 @@ def registry_of(pod):
     """Return the handlers of one process."""
     world, oracle, operator, registry = pod.world, pod.world.oracle, pod.operator, opkit.Registry()
 
-    def children_of(run):
+    def children_of(run, stored):
         for part in parts_of(run.body):
             plural, name = world.plurals[part], f"{run.name}-{operator}-{part}"
             run.listed.append(name)
             child = manifest(plural, name, revision=str(run.body["spec"]["revision"]))
+            if part == "plain":
+                child["data"] = {"password": (stored or {}).get("data", {}).get("password") or run.note}
             if part == "other":  # each revision needs a replacement
                 child = opkit.recreate({**child, "immutable": True, "data": child["metadata"]["annotations"]})
             yield opkit.create_only(child) if plural == "secrets" else child
@@ -99,9 +108,15 @@ def registry_of(pod):
 
     owns = world.owns(*sorted(set(world.plurals.values())))
 
+    @opkit.references(*PLANS, of=WIDGETS, registry=registry)
+    def plan():
+        return "basic"
+
     @opkit.reconcile(*WIDGETS, owns=owns, timeout=TIMEOUT, registry=registry)
-    async def reconcile(body, status: Status, patch, cluster):
+    async def reconcile(body, status: Status, patch, cluster, secondary):
         with oracle.run(pod, "reconcile", body) as run:
+            oracle.check(secondary(PLANS, "basic"), "2 (absent)", f"{run.note} finds no plan, although it exists")
+            stored = secondary("configmaps", f"{run.name}-{operator}-plain", "default")
             if not getattr(status, operator, None):
                 patch.status[operator] = oracle.create_external(run)
             noting = body["spec"]["noting"] if operator == "first" else None
@@ -110,17 +125,19 @@ def registry_of(pod):
             await work(run)
             if noting == "request":
                 await cluster.patch_status(WIDGETS, run.name, None, {"note": run.note})
-            await cluster.sync(list(children_of(run)), adopt=body["spec"].get("adopt"))
+            await cluster.sync(list(children_of(run, stored)), adopt=body["spec"].get("adopt"))
 
     @opkit.finalizer(*WIDGETS, name=f"example.com/{operator}", registry=registry)
     async def finalize(body, cluster):
         with oracle.run(pod, "finalize", body) as run:
             await work(run)
+            name = f"{run.name}-{operator}-plain"
             match body["spec"]["cleanup"]:
                 case "apply":
-                    await cluster.apply(manifest("configmaps", f"{run.name}-{operator}-plain"), owner=body, force=True)
+                    await cluster.apply(manifest("configmaps", name), owner=body, force=True)
                 case "sync":
-                    await cluster.sync(list(children_of(run)), group="reconcile")
+                    stored = await cluster.get("configmaps", name, "default", missing_ok=True)
+                    await cluster.sync(list(children_of(run, stored)), group="reconcile")
                 case "prune":
                     await cluster.sync([])
 

@@ -89,6 +89,7 @@ class Oracle:
         self._foreign = set()  # the UIDs of users' objects that were never adopted
         self._kept = {}  # the UID of the owner that was deleted with orphan propagation, by child UID
         self._orphaning = set()
+        self._late_children = collections.Counter()  # the creations for a deleted widget, by process, its UID and name
         self._unreported = []  # the adoptions that have no Event yet
         self._reported = []
         self._external = {}  # the ID, and the process that must remember it, by operator and widget UID
@@ -238,6 +239,8 @@ class Oracle:
         # Any further write during a request is the garbage collector's.
         request, self._sender = self._sender, None
         pod, plural, name = request and request.pod, commit.key[1], commit.record.name
+        if plural == "customresourcedefinitions":
+            return
         new = None if commit.body is None else self.world.store.kind_at(commit.key).preferred.decode(commit.record)
         if plural == "leases":
             self._on_lease(pod, new["spec"].get("holderIdentity"))
@@ -298,12 +301,16 @@ class Oracle:
         run = request and request.run
         if old is None:
             self._creators[uid] = pod and pod.operator
+            if run and run.handler == "reconcile":
+                self._on_child_creation(run, name)
             if not pod:
                 self._foreign.add(uid)
         elif is_going(new):
             if not is_going(old):
                 self._on_child_deletion(run, name, old)
         elif pod:
+            passwords = {body.get("data", {}).get("password") for body in (old, new)} - {None}
+            self.check(len(passwords) < 2, "2 (password)", f"{pod.name} replaces the password in {name}")
             added = owners(new) - owners(old)
             if added - {self._kept.get(uid)}:
                 self._kept.pop(uid, None)  # a recreated owner has taken it over
@@ -314,6 +321,14 @@ class Oracle:
                     self._foreign.remove(uid)
                     self._creators[uid] = pod.operator
                     request.adopted = (pod, run.uid, name)
+
+    def _on_child_creation(self, run, name):
+        """Allow one creation for a deleted owner, because the deletion can always come just before a request."""
+        owner = self.objects.get(run.name)
+        if is_going(owner) or owner["metadata"]["uid"] != run.uid:
+            self._late_children[run.pod, run.uid, name] += 1
+            is_first = self._late_children[run.pod, run.uid, name] == 1
+            self.check(is_first, "1 (deleted owner)", f"{run.note} creates {name} again for a deleted widget")
 
     def _on_child_deletion(self, run, name, old):
         uid = old["metadata"]["uid"]

@@ -6,7 +6,7 @@ reaches a certain point in it, and interferes there.
 """
 
 from opkit._apiserver.writes.options import DeleteOptions, Options
-from tests.unit.runtime.invariants.handlers import TIMEOUT, WIDGETS, manifest, namespace_of
+from tests.unit.runtime.invariants.handlers import CRD, TIMEOUT, WIDGETS, manifest, namespace_of
 from tests.unit.runtime.invariants.oracle import is_going
 
 PARTS = ["plain", "other", "once", "data"]
@@ -29,8 +29,9 @@ class Scenario:
         # Operators that nothing tells apart are safe from each other only while both are responsive.
         if self.world.second_operator != "anonymous":
             episodes += [self.lose_patch, self.outlast_run, self.take_over, self.outdate_cache, self.race_anything]
+            episodes += [self.withdraw_version, self.delete_unseen, self.inherit]
         # Any later run would prune too, so only the last episode shows whether a postponed deletion is retried.
-        for episode in [*self.random.sample(episodes, min(len(episodes), 8)), self.race_prune]:
+        for episode in [*self.random.sample(episodes, min(len(episodes), 10)), self.race_prune]:
             self.name = self.pick(["red", "red", "blue"])
             self.oracle.log(f"--- {episode.__name__} with {self.name}")
             episode()
@@ -80,7 +81,7 @@ class Scenario:
         self.maybe(self.pick([self.edit_spec, self.delete]))
 
     def restart(self):
-        self.leader().exit("is killed")
+        self.kill()
         self.maybe(self.edit_spec)
 
     def lose_patch(self):
@@ -136,6 +137,40 @@ class Scenario:
                 self.edit_spec()
         self.world.advance(2)
         pod.loop.call_soon(pod.process.operator.trigger, WIDGETS, self.name)
+
+    def withdraw_version(self):
+        self.settled_widget()
+        plural, (old,) = self.pick(["widgets", "plans"]), CRD["spec"]["versions"]
+        self.offer(
+            plural,
+            [
+                {**old, "served": False},
+                {**old, "name": "v2", "served": self.pick([True, True, False]), "storage": False},
+            ],
+        )
+        self.world.advance(self.pick([1, 10]))
+        self.maybe(self.kill)
+        self.world.advance(3)
+        self.offer(plural, [old])
+        self.world.advance(self.pick([1, 30]))
+
+    def delete_unseen(self):
+        """Delete a widget, and let the events of its children arrive first."""
+        self.settled_widget()
+        for pod in self.world.pods:
+            pod.suffer("stall: widgets", 6)
+        self.delete(self.pick(["Background", "Foreground"]))
+        self.remove_finalizers()
+        self.world.advance(6)
+
+    def inherit(self):
+        """Let a new widget take over the orphans of one with the same name."""
+        self.settled_widget()
+        self.delete("Orphan")
+        self.world.pause_collector(False)
+        self.world.advance(3)
+        self.maybe(self.stall)
+        self.create()
 
     def race_anything(self):
         for _ in range(2):
@@ -230,6 +265,14 @@ class Scenario:
             pod = self.leader()
             for watch in self.random.sample(["widgets", "children", "app"], 2):
                 pod.suffer(f"stall: {watch}", self.random.uniform(1, 8))
+
+    def offer(self, plural, versions):
+        self.oracle.log(f"{plural} are served in {[one['name'] for one in versions if one['served']]}")
+        patch = {"spec": {"versions": versions}}
+        self.store.patch(self.store.endpoint_of(CRD), f"{plural}.example.com", None, patch, "merge", Options())
+
+    def kill(self):
+        self.leader().exit("is killed")
 
     def stop(self):
         pod = self.leader()

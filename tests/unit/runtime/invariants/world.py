@@ -21,7 +21,7 @@ from opkit.testing._gates import Gates
 from opkit.testing._process import Process
 from opkit.testing._virtual_time import VirtualLoop
 from opkit.testing._wall_clock import START
-from tests.unit.runtime.invariants.handlers import CRD, WIDGETS, registry_of
+from tests.unit.runtime.invariants.handlers import CRD, PLAN, PLAN_CRD, WIDGETS, registry_of
 from tests.unit.runtime.invariants.oracle import Oracle
 
 
@@ -142,7 +142,7 @@ class World:
 
     oracle_type = Oracle
     registry_of = staticmethod(registry_of)
-    manifests = (CRD,)
+    manifests = (CRD, PLAN_CRD, PLAN)
     has_dynamic_kinds = False
     """Whether the handlers declare `"*"` in place of their kinds."""
     election_probability = 0.5
