@@ -71,7 +71,7 @@ def as_child(manifest: dict[str, Any]) -> object:
     """Translate Helm's annotations for `sync`. Return `None` for a test, or a hook of a deletion or rollback."""
     kind = f"{manifest['apiVersion']} {manifest['kind']}"
     annotations = manifest["metadata"].get("annotations") or {}
-    is_protected = manifest["kind"] == CRD or annotations.get("helm.sh/resource-policy") == "keep"
+    is_crd = manifest["kind"] == CRD
     if hook := annotations.get("helm.sh/hook"):
         if "install" not in hook and "upgrade" not in hook:
             return None
@@ -79,8 +79,8 @@ def as_child(manifest: dict[str, Any]) -> object:
             manifest["spec"].pop("ttlSecondsAfterFinished", None)  # `sync` would run a deleted Job again
         if "upgrade" not in hook:
             once = opkit.create_only(manifest)
-            return opkit.retain(once) if is_protected or kind in HOOK_DATA else once
-    if is_protected:
+            return opkit.retain(once) if is_crd or kind in HOOK_DATA else once
+    if is_crd:
         return opkit.retain(manifest)
     if kind == JOB:
         return opkit.recreate(manifest, propagation="foreground")  # two migrations must never overlap

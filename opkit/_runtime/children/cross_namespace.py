@@ -32,6 +32,7 @@ from opkit._runtime.children.lifetimes import Lifetime
 from opkit._runtime.children.marks import is_cross_namespace, read_marks
 from opkit._runtime.children.own_finalizers import finalizer_name
 from opkit._runtime.children.parent import Parent
+from opkit._runtime.children.retention import is_retained_by_policy
 from opkit._runtime.dynamic.record import recorded_kinds
 from opkit._runtime.writer import finalizer_list
 from opkit._runtime.writer.concurrency import map_concurrently
@@ -272,6 +273,7 @@ class CrossNamespaceChildren:
         context = PruneContext(installation=self._author.installation, is_orphan_deletion=propagation == "orphan")
         for resource, child in children:
             marks = read_marks(child, self._author.operator, self._owner)
+            context.is_retained_by_policy = is_retained_by_policy(resource, child, self._owner)
             action = decide_prune(marks, context)
             if action is PruneAction.REPORT_INSTALLATION:
                 is_complete = False

@@ -201,6 +201,8 @@ class PruneContext:
     holds_data: bool = False
     is_referred_to: bool = False
     """Whether a references function names the object for its owner."""
+    is_retained_by_policy: bool = False
+    """Whether its `helm.sh/resource-policy` retains it, although no `sync` has recorded that."""
     is_orphan_deletion: bool = False
     may_be_shared: bool = False
     """Whether another operator with the default name may want the object."""
@@ -223,7 +225,7 @@ def decide_prune(marks: Marks, context: PruneContext) -> PruneAction:
     is_ambiguous = may_be_shared and marks.installation is None and not marks.is_restored
     if is_ambiguous and not context.holds_data:
         return PruneAction.RELABEL
-    if context.is_referred_to:
+    if context.is_referred_to or context.is_retained_by_policy:
         return PruneAction.RELEASE
     if marks.installation not in (None, context.installation):
         return PruneAction.REPORT_INSTALLATION

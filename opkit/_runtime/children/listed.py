@@ -10,6 +10,7 @@ from opkit._core.api.protocol import Propagation
 from opkit._crd.library_objects import is_library_object
 from opkit._crd.objects import as_json
 from opkit._runtime.children.manifests import list_of, manifest_of
+from opkit._runtime.children.retention import HELM_POLICY_ANNOTATION, has_keep_policy
 
 
 class Listed(NamedTuple):
@@ -68,7 +69,7 @@ def unpack(
 
 
 def retained_names(bodies: Iterable[Any], is_retained: bool = False) -> list[Listed]:
-    """Return the retained children as create-only manifests without content. Skip each invalid one."""
+    """Return the children that may be retained as create-only manifests without content. Skip each invalid one."""
     retained = []
     for body in bodies:
         with contextlib.suppress(TypeError, ValueError):
@@ -79,10 +80,17 @@ def retained_names(bodies: Iterable[Any], is_retained: bool = False) -> list[Lis
             elif (found := list_of(body)) is not None:
                 retained += retained_names(found["items"], is_retained)
             elif is_kept(manifest := manifest_of(body, "sync", overwrites=False)) or is_retained:
-                meta = {key: value for key, value in manifest["metadata"].items() if key in ("name", "namespace")}
-                named = {"apiVersion": manifest["apiVersion"], "kind": manifest["kind"], "metadata": meta}
-                retained.append(Listed(named, is_create_only=True, is_retained=True, is_checked=True))
+                retained.append(Listed(_without_content(manifest), True, is_retained=True, is_checked=True))
+            elif has_keep_policy(manifest):
+                named = _without_content(manifest)
+                named["metadata"]["annotations"] = {HELM_POLICY_ANNOTATION: "keep"}
+                retained.append(Listed(named, True, is_retained=False, is_checked=True))
     return retained
+
+
+def _without_content(manifest: Raw) -> Raw:
+    meta = {key: value for key, value in manifest["metadata"].items() if key in ("name", "namespace")}
+    return {"apiVersion": manifest["apiVersion"], "kind": manifest["kind"], "metadata": meta}
 
 
 def pack(layout: Any, stored: Sequence[Body]) -> Body | None:

@@ -29,6 +29,7 @@ from opkit._runtime.children.marks import Marks, read_marks
 from opkit._runtime.children.owner_changes import has_changed
 from opkit._runtime.children.parent import Parent
 from opkit._runtime.children.reports import describe
+from opkit._runtime.children.retention import is_retained_by_policy
 from opkit._runtime.children.state import Relabeled
 from opkit._runtime.writer.writer import ObjectGone
 from opkit.errors import ApiError, Conflict, NotFound, NotSynced, is_not_leading
@@ -116,6 +117,7 @@ class Pruner:
             installation=state.author.installation,
             other_controllers=self.parent.other_controllers(marks),
             holds_data=resource.kind_key in DATA_KINDS,
+            is_retained_by_policy=is_retained_by_policy(resource, child, self.parent.raw),
             may_be_shared=state.has_default_name and may_be_claimed and not state.was_synced(child),
             is_only_operator=state.switches.is_only_operator,
             is_exempt=is_deleting(child) or self.is_listed(resource, child),

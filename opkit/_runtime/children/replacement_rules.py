@@ -10,7 +10,7 @@ from opkit._runtime.apply.validation_causes import is_validation_error, places_o
 from opkit._runtime.children.decisions import ChildOptions, WriteAction, decide_write
 from opkit._runtime.children.marks import RETAINED, Marks, Relation
 from opkit._runtime.children.ownership import Author
-from opkit._runtime.children.retention import HELM_POLICY_ANNOTATION, is_kept_only_by_helm
+from opkit._runtime.children.retention import HELM_POLICY_ANNOTATION, has_keep_policy
 from opkit._runtime.writer.field_managers import is_only_applied_by
 from opkit._runtime.writer.parse_errors import causes_of, is_parse_error
 from opkit.errors import ApiError
@@ -51,7 +51,7 @@ def why_risky(manifest: Raw, live: Raw, propagation: Propagation) -> str | None:
     """Return why a replacement could lose data, or fail in a way that a dry run does not show."""
     if metadata(manifest).keys() & {"uid", "resourceVersion"}:
         return "its manifest has a uid or a resourceVersion, which a new object can't have"
-    if is_kept_only_by_helm(live):
+    if has_keep_policy(live):
         return f"it has the annotation {HELM_POLICY_ANNOTATION}: keep"
     if any(IN_USE_INFIX in name for name in finalizers(live)):
         return "it is protected while it is in use, so its deletion might never end"

@@ -23,7 +23,6 @@ from opkit._logging import get_logger
 from opkit._runtime.children.decisions import PruneAction, WriteAction
 from opkit._runtime.children.marks import RELEASED, Marks, Relation
 from opkit._runtime.children.ownership import Ownership
-from opkit._runtime.children.retention import HELM_POLICY_ANNOTATION
 from opkit._runtime.resource.foreign_finalizers import edit_command
 from opkit._runtime.writer.parse_errors import causes_of
 from opkit.errors import AlreadyOwned, ApiError
@@ -169,14 +168,6 @@ class Reports:
             live,
             "is about to be recreated, and only Kubernetes 1.28 or newer can tell whether it applies to the operator "
             "itself. If the operator then lacks the permission to create it, apply it with kubectl.",
-        )
-
-    def ignores_helm_policy(self, live: Raw, owner: Raw) -> None:
-        """Warn about a child that Helm would keep, but opkit does not."""
-        self._warn(
-            live,
-            f"has the annotation {HELM_POLICY_ANNOTATION}: keep, which only Helm obeys. It is deleted with "
-            f"{describe(owner)}, or when it is no longer listed. To keep it, wrap it in opkit.retain().",
         )
 
     def listed(self, action: WriteAction, live: Raw, marks: Marks, ownership: Ownership) -> None:

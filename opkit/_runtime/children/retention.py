@@ -1,9 +1,10 @@
-"""Detect a child that is meant to be kept, but would be deleted with its Namespace, its CRD or its owner."""
+"""Decide which children Helm's resource policy retains, and which Namespaces and CRDs a retained child needs."""
 
 from collections.abc import Mapping
 
 from opkit._core.api.body import Raw
-from opkit._core.api.children import annotation_of, group_of, is_kept
+from opkit._core.api.children import DATA_KINDS, annotation_of
+from opkit._core.api.resource import Resource
 from opkit._runtime.children.decisions import ChildOptions
 
 ChildKey = tuple[tuple[str, str], str | None, str]
@@ -17,10 +18,21 @@ _CRDS = ("apiextensions.k8s.io", "customresourcedefinitions")
 HELM_POLICY_ANNOTATION = "helm.sh/resource-policy"
 
 
-def is_kept_only_by_helm(child: Raw) -> bool:
-    """Return whether Helm would keep a stored child that opkit would delete."""
-    policy = annotation_of(child, HELM_POLICY_ANNOTATION) or ""
-    return policy.strip().lower() == "keep" and group_of(child) is not None and not is_kept(child)
+def has_keep_policy(raw: Raw) -> bool:
+    """Return whether Helm would keep an object. `helm uninstall` ignores the value's case and surrounding spaces."""
+    policy = annotation_of(raw, HELM_POLICY_ANNOTATION)
+    return isinstance(policy, str) and policy.strip().lower() == "keep"
+
+
+def is_retained_by_policy(resource: Resource, child: Raw, owner: Raw) -> bool:
+    """Return whether a child's resource policy retains it. A copy of the owner's must not keep a revoked binding."""
+    return has_keep_policy(child) and (resource.kind_key in DATA_KINDS or not has_keep_policy(owner))
+
+
+def containers_of(child: ChildKey) -> dict[str, ChildKey]:
+    """Return the objects whose deletion would delete a child, by a name for their kind."""
+    (group, plural), namespace, _ = child
+    return {"Namespace": (_NAMESPACES, None, namespace or ""), "CRD": (_CRDS, None, f"{plural}.{group}")}
 
 
 class Retention:
@@ -29,6 +41,8 @@ class Retention:
     def __init__(self) -> None:
         self._losses: dict[ChildKey, str] = {}
         """For each Namespace and CRD of a retained child, what its deletion would do."""
+        self.implied: set[ChildKey] = set()
+        """The Namespaces and CRDs that are retained for the sake of a child's resource policy."""
 
     def add(self, listed: _Children, earlier: _Children) -> None:
         """Record a group. Raises `ValueError` if it contradicts `opkit.retain`."""
@@ -45,10 +59,10 @@ class Retention:
 
 def _find_losses(children: _Children) -> dict[ChildKey, str]:
     losses: dict[ChildKey, str] = {}
-    for ((group, plural), namespace, name), options in children.items():
+    for child, options in children.items():
         if not options.is_retained:
             continue
-        containers = {"Namespace": (_NAMESPACES, None, namespace or ""), "CRD": (_CRDS, None, f"{plural}.{group}")}
-        for kind, key in containers.items():
+        (_, plural), _, name = child
+        for kind, key in containers_of(child).items():
             losses.setdefault(key, f"{plural}/{name} is retained, but would be deleted with its {kind} {key[2]}")
     return losses

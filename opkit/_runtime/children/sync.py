@@ -17,6 +17,7 @@ from opkit._core.api.marks import GROUP_LABEL, KEEP_ANNOTATION, PARTS
 from opkit._core.api.owner_references import reference_to, references_of
 from opkit._core.api.protocol import Propagation
 from opkit._core.api.resource import Resource
+from opkit._kubemodel.field_sets import path_of
 from opkit._logging import get_logger
 from opkit._redaction.frames import hides_variables
 from opkit._runtime.apply.no_op_applies import Comparison
@@ -39,7 +40,15 @@ from opkit._runtime.children.recorded_kinds import KindRecord
 from opkit._runtime.children.replacement import Replacement
 from opkit._runtime.children.replacement_rules import rejects_content
 from opkit._runtime.children.reports import describe
-from opkit._runtime.children.retention import HELM_POLICY_ANNOTATION, ChildKey, Retention, is_kept_only_by_helm
+from opkit._runtime.children.retention import (
+    HELM_POLICY_ANNOTATION,
+    ChildKey,
+    Retention,
+    containers_of,
+    has_keep_policy,
+    is_retained_by_policy,
+)
+from opkit._runtime.writer.field_managers import is_only_applied_by
 from opkit._runtime.writer.writer import version_of
 from opkit.errors import AlreadyExists, ApiError, Conflict, NotFound, is_not_leading
 
@@ -126,6 +135,8 @@ class ChildSync:
             for listed in self._manifests:
                 self._earlier_crds.add(listed.manifest)
                 children.append(self._prepare_cached(listed, label, adopt) or await self._prepare(listed, label, adopt))
+            if self._synced.retention.implied:
+                await self._retain_containers(children, label, adopt)
             if not may_prune:
                 await self._reject_pruning(label, children)
             stored = await self._write_all(name, children, failures)
@@ -175,6 +186,8 @@ class ChildSync:
         ownership = self._ownership(listed, manifest, resource, label, adopt)
         if (comparison := self._executor.compare_unmarked(resource, manifest, ownership)) is None:
             return None
+        if has_keep_policy(manifest) or has_keep_policy(comparison.child):
+            return None
         child = _Child(resource, {**manifest, "metadata": comparison.manifest["metadata"]}, ownership, None, comparison)
         if comparison.cache.has_selector:
             self._check_watched(child)  # the child may match only through another client's label
@@ -207,6 +220,12 @@ class ChildSync:
         namespace = self._executor.targets.place(resource, meta)
         owner = self._parent.raw
         listed = listed._replace(is_retained=listed.is_retained or KEEP_ANNOTATION in (meta.get("annotations") or ()))
+        if await self._has_retaining_policy(listed, resource, manifest):
+            listed = listed._replace(is_retained=True)
+            self._synced.retention.implied.update(containers_of(_key_of(resource, manifest)).values())
+        elif has_keep_policy(manifest):
+            # A stored copy would retain the child once the owner has lost the annotation.
+            del meta["annotations"][HELM_POLICY_ANNOTATION]
         ownership = self._ownership(listed, manifest, resource, label, adopt)
         if not ownership.options.is_cross_namespace:
             add_owner(manifest, owner, self._reference)
@@ -228,6 +247,26 @@ class ChildSync:
                 self._follow_marks(child, cached)
         self._check_watched(child)
         return child
+
+    async def _has_retaining_policy(self, listed: Listed, resource: Resource, manifest: Raw) -> bool:
+        """Return whether a child has a resource policy that retains it, and that its write won't remove."""
+        meta, owner = manifest["metadata"], self._parent.raw
+        if has_keep_policy(manifest):
+            return is_retained_by_policy(resource, manifest, owner)
+        cached = self._executor.writer.cached(resource, meta["name"], meta.get("namespace"))
+        if not any(is_retained_by_policy(resource, stored, owner) for stored in cached):
+            return False
+        if listed.is_create_only:
+            return True
+        live = await self._executor.get(resource, manifest) or {}  # the cache has no managedFields
+        path = path_of("metadata", "annotations", HELM_POLICY_ANNOTATION)
+        return has_keep_policy(live) and not is_only_applied_by(live, path, self._parent.manager)
+
+    async def _retain_containers(self, children: list[_Child], label: str, adopt: bool | None) -> None:
+        """Retain the Namespace and the CRD of each child that its resource policy retains."""
+        for index, (listed, child) in enumerate(zip(self._manifests, children, strict=True)):
+            if _key_of(child.resource, child.manifest) in self._synced.retention.implied:
+                children[index] = await self._prepare(listed._replace(is_retained=True), label, adopt)
 
     def _ownership(self, listed: Listed, placed: Raw, resource: Resource, label: str, adopt: bool | None) -> Ownership:
         """Return how a manifest is owned, once it has its namespace. Most children of a call share the result."""
@@ -374,9 +413,6 @@ class ChildSync:
             except ApiError as error:
                 failures.add(child.manifest, error)
                 continue
-            annotations = child.manifest["metadata"].get("annotations", ())
-            if HELM_POLICY_ANNOTATION in annotations and is_kept_only_by_helm(stored[-1]):
-                self._state.reports.ignores_helm_policy(stored[-1], self._parent.raw)
             replaced = child.known_marks and child.known_marks.provenance
             if self._state.has_default_name or (replaced and replaced.operator != self._state.author.operator):
                 self._state.note_synced(self._parent.raw, stored[-1])
@@ -466,11 +502,13 @@ class ChildSync:
         return await self._mark(child, current, tries - 1)
 
     async def _detach_retained(self, bodies: Sequence[Any], label: str, adopt: bool | None) -> None:
-        """Detach the existing children that a failed call has received in `retain`."""
+        """Detach the existing children that a failed call would have retained."""
         for listed in retained_names(bodies):
             is_attached: bool | None = None
             try:
                 child = await self._prepare(listed, label, adopt)
+                if not child.ownership.options.is_retained:
+                    continue  # its resource policy may be a copy
                 if self._executor.find_created(child.resource, child.manifest, child.ownership) is not None:
                     continue
                 is_attached = self._is_attached_in_cache(child)  # for the warning, if the request fails

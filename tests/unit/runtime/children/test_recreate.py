@@ -2,13 +2,12 @@
 
 import asyncio
 import copy
-import logging
 
 import pytest
 
 import opkit
 from tests.support.drift_cases import manifest
-from tests.support.immutable_cases import KEPT, OWNS, REPLACED, binding, claim, config, database, job, workload
+from tests.support.immutable_cases import KEPT, OWNS, REPLACED, binding, config, database, job, workload
 
 pytestmark = pytest.mark.rule("13.34")
 
@@ -257,7 +256,7 @@ def test_a_create_only_child_stays(scene):
         ({"annotations": {"opkit/keep": "true"}}, "it was released"),
         ({"ownerReferences": None}, "it was released"),
         ({"labels": {"opkit/installation": "second"}}, "another installation"),
-        ({"annotations": {"helm.sh/resource-policy": "keep"}}, "resource-policy"),
+        ({"annotations": {"helm.sh/resource-policy": "keep"}}, "it is retained"),
         ({"finalizers": ["other.in-use.apps.example.com/default"]}, "in use"),
     ],
 )
@@ -478,17 +477,3 @@ def test_apply_rejects_the_wrapper(registry, event_injector):
     op.add(*APP)
     op.drain()
     assert "opkit.recreate(...) is only for cluster.sync()" in str(op.calls()[-1].error)
-
-
-@pytest.mark.rule("13.35")
-@pytest.mark.parametrize(
-    ("wrap", "policy", "count"),
-    [(dict, "keep", 1), (opkit.create_only, " Keep", 1), (opkit.retain, "keep", 0), (dict, "delete", 0)],
-)
-def test_a_child_that_only_helm_would_keep_gets_one_warning(scene, caplog, wrap, policy, count):
-    child = wrap(named(claim("ReadWriteOnce"), "data", annotations={"helm.sh/resource-policy": policy}))
-    scene.start(child)
-    scene.change(child)
-    warnings = [record.getMessage() for record in caplog.records if record.levelno >= logging.WARNING]
-    assert len(warnings) == count
-    assert all("PersistentVolumeClaim default/data" in text and "opkit.retain" in text for text in warnings)

@@ -164,6 +164,7 @@ def test_another_operators_children_are_not_pruned(registry):
         want(group)
         group.advance(5)
         group._settings.name = "second"
+        group.data.operator = None  # as with a queue of its own
         group.restart()
         group.advance(60)
         assert names(group) == ["first", "second"]
