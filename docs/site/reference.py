@@ -18,7 +18,6 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 import opkit
-from opkit._core.config.settings import _Unset
 
 GENERATED = re.compile(r"^<!-- generated: (.*?) -->\n(.*?)^<!-- end generated -->$", re.MULTILINE | re.DOTALL)
 # The section for a top-level class or function, by the module that defines it. `section` has the other cases.
@@ -181,7 +180,7 @@ def settings_groups(group: Any = None, name: str = "settings") -> Iterator[Setti
 
 def has_constant_default(field: dataclasses.Field[Any]) -> bool:
     """Return whether a setting's default can be shown. The docstring describes any other."""
-    return field.default is not dataclasses.MISSING and not isinstance(field.default, _Unset)
+    return field.default is not dataclasses.MISSING
 
 
 def _directive(path: str, **options: Any) -> str:

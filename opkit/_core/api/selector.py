@@ -317,7 +317,7 @@ class FieldSelector:
         return cls(tuple(sorted(set(found))))
 
     def matches(self, body: Mapping[str, Any]) -> bool:
-        """Return whether an object matches. An absent field equals the empty string."""
+        """Return whether an object matches. Most absent fields equal the empty string."""
         return all((_field(body, path) == value) is (op == "=") for path, op, value in self.terms)
 
     def __bool__(self) -> bool:
@@ -348,6 +348,18 @@ def _escape(value: str) -> str:
 
 
 def _field(body: Mapping[str, Any], path: str) -> str:
+    """Return the value that the API server compares. For a few fields, that is not what the body has at the path."""
+    match body.get("kind"), path:
+        case ("Node", "spec.unschedulable") | ("Pod", "spec.hostNetwork"):
+            return _text_at(body, path) or "false"
+        case "Job", "status.successful":
+            return _text_at(body, "status.succeeded") or "0"
+        case "Event", "source":
+            return _text_at(body, "source.component") or _text_at(body, "reportingComponent")
+    return _text_at(body, path)
+
+
+def _text_at(body: Mapping[str, Any], path: str) -> str:
     value: Any = body
     for part in path.split("."):
         value = value.get(part) if isinstance(value, Mapping) else None

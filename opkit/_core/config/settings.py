@@ -359,13 +359,6 @@ class ParallelSettings(Group):
     """The number of threads for the synchronous handlers of each resource; `None` means as many as `limit`."""
 
 
-class _Unset(str):
-    """Mark a default value, to distinguish it from the same value in an assignment or an argument."""
-
-
-_ON_LEAVE_UNSET: Any = _Unset(OnLeave.DETACH)
-
-
 @dataclasses.dataclass(eq=False, repr=False)
 class FinalizerSettings(Group):
     """
@@ -383,22 +376,8 @@ class FinalizerSettings(Group):
     auto_detach: bool = True
     """Remove a finalizer from the object right after its handler has succeeded."""
 
-    on_leave: OnLeave = _ON_LEAVE_UNSET
-    """
-    What happens to this operator's finalizers when an object stops matching all selectors. Accepts a string. Unless
-    you set it, it is `"detach"`, or `"keep"` for resources whose handlers use `external` or `cross_namespace=True`.
-    """
-
-    def __setattr__(self, name: str, value: Any) -> None:
-        if name == "on_leave" and isinstance(value, str):
-            super().__setattr__(name, _parse_enum(name, value, OnLeave))
-            self.__dict__["_is_on_leave_set"] = value is not _ON_LEAVE_UNSET
-        else:
-            super().__setattr__(name, value)
-
-    def _on_leave_for(self, *, may_leak: bool) -> OnLeave:
-        """Return the policy for a resource. `may_leak` means that only finalizers delete what its handlers create."""
-        return OnLeave.KEEP if may_leak and not self.__dict__["_is_on_leave_set"] else self.on_leave
+    on_leave: OnLeave = OnLeave.KEEP
+    """What happens to this operator's finalizers when an object stops matching all selectors. Accepts a string."""
 
 
 @dataclasses.dataclass(eq=False, repr=False)

@@ -14,6 +14,7 @@ from opkit._core.api.watch import WatchOptions
 from opkit._core.config.settings import WatchStrategy
 from opkit._core.reconcile.retry import Retry
 from opkit._registry.declarations.declarations import FROM_SETTINGS, FromSettings
+from opkit._registry.plan.kept_watches import can_be_unselected, kept_watch
 from opkit._registry.plan.parts import (
     NAMESPACES,
     AdmissionWebhook,
@@ -236,8 +237,12 @@ def watches(plan: Parts, strategy: WatchStrategy = WatchStrategy.PER_CONTROLLER)
     found: dict[tuple[str, WatchOptions], None] = {}
     for resource in plan.resources:
         shared = strategy is WatchStrategy.SHARED and len(resource.controllers) > 1
+        has_finalizers = bool(resource.finalizers) or any(one.cross_namespace for one in resource.controllers)
+        keeps_finalizers = has_finalizers and can_be_unselected(resource.controllers)
+        kind_key = (resource.resource.group or "", resource.resource.name)
         for controller in resource.controllers:
-            found[str(resource.resource), controller.watch(is_shared=shared)] = None
+            watch = kept_watch(controller, kind_key) if keeps_finalizers else controller.watch(is_shared=shared)
+            found[str(resource.resource), watch] = None
             found.update({(str(one.resource), one.watch): None for one in controller.owned})
         found.update({(str(one.resource), one.watch): None for one in resource.relations})
         if resource.selects_namespaces:

@@ -33,7 +33,7 @@ class HandledObject:
     resource: Resource
     raw: Raw
     uid: str
-    is_wanted: Callable[[Raw], bool]
+    may_attach: Callable[[Raw], bool]
     """A function that returns whether any controller of the resource handles an object."""
     finalizer_manager: str
     cleanup_record: finalizer_list.CleanupRecord

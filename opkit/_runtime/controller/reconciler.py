@@ -108,6 +108,9 @@ class Reconciler:
 
         try:
             attached = await self._finalizers.attach(raw, missing, self._selector.finalizer_manager)
+            if self._selection.kept.names and attached is not raw:
+                await self._selection.claim(attached, self._selector.finalizer_manager)
+                attached = self._selector.store.get(request.key) or attached
         except ObjectGone:
             return skipped("the object was deleted before its finalizer was attached")
         except ConditionError as failure:

@@ -11,8 +11,7 @@ import random
 from collections.abc import Callable, Collection
 
 from opkit import _tracing
-from opkit._core.api.body import Raw, identity, is_deleting, metadata, reference
-from opkit._core.api.marks import EXTERNAL_PREFIX
+from opkit._core.api.body import Raw, identity, is_deleting, reference
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import TrackedResource
 from opkit._core.config.settings import OnLeave, Settings
@@ -30,7 +29,7 @@ from opkit._runtime.scheduling.retry_policy import RetryPolicy
 from opkit._runtime.writer.writer import ObjectGone, Writer
 from opkit._workqueue.coordinator import ControllerQueue, Coordinator
 from opkit._workqueue.queue import InMemoryQueue
-from opkit._workqueue.requests import RESYNC_ONLY, Request
+from opkit._workqueue.requests import Request
 from opkit.errors import ApiError
 
 logger = get_logger("opkit.finalizers")
@@ -39,13 +38,6 @@ _FINALIZER = frozenset({Trigger.FINALIZER})
 
 # The key prefix of sweep requests, which share the queue. The space keeps it distinct from UIDs.
 _SWEEP = "sweep "
-
-# Seconds between reads of an object that keeps its finalizers, although no watch may report its deletion.
-_KEPT_RECHECK = 30.0
-
-
-def _has_external_record(raw: Raw) -> bool:
-    return any(key.startswith(EXTERNAL_PREFIX) for key in metadata(raw).get("annotations") or ())
 
 
 class SelectorExit:
@@ -81,7 +73,6 @@ class SelectorExit:
         self._finalizes_here = finalizes_here
         self._coordinator = coordinator
         self._policy = policy
-        self._keeps_external = settings.finalizers._on_leave_for(may_leak=True) is OnLeave.KEEP
         self._events = events
         self._retries = RetryPolicy(settings.retry, resync=None)
         self._field_manager = settings.name
@@ -193,12 +184,7 @@ class SelectorExit:
         only = self._selection.attached(raw) if request.low_priority else None
         if only is not None and not only:
             return None
-        # A handler that takes `external` from `**kwargs` is unknown at startup, so only the object shows its use.
-        is_kept = self._keeps_external and _has_external_record(raw) and bool(self._finalizers.of(raw))
-        if is_kept and not is_deleting(raw):
-            due = self._now() + _KEPT_RECHECK
-            return Request(request.key, due, RESYNC_ONLY, body=request.body, low_priority=request.low_priority)
-        is_pending = is_kept or request.key in self._terminating
+        is_pending = request.key in self._terminating
         if is_pending and not self._finalizes_here:
             logger.warning(
                 "%s left its selector during its deletion, so no shared-queue worker can finish its "

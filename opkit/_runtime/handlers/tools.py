@@ -128,7 +128,7 @@ class HandlerTools:
                 self._resource.current,
                 run.raw,
                 uid,
-                self._selection.is_wanted,
+                self._selection.may_attach,
                 self._selector.finalizer_manager,
                 self._finalizers.record,
                 run.own_writes,
@@ -227,7 +227,7 @@ class HandlerTools:
             referenced=functools.partial(self._secondaries.referenced, raw),
             namespaces=self._selection.namespaces,
             crosses_namespaces=self._secondaries.crosses_namespaces(handler),
-            may_attach=lambda body: bool(self._selection.kept.names) or self._selection.is_wanted(body),
+            may_attach=self._selection.may_attach,
         )
 
     def _other_managers(self, raw: Raw) -> list[str]:

@@ -10,6 +10,7 @@ from opkit._core.api.body import Raw, metadata
 from opkit._core.api.resource import ResourceSelector, TrackedResource
 from opkit._core.api.watch import WatchOptions
 from opkit._core.config.settings import ConflictStrategy, ReconcileStrategy
+from opkit._registry.plan.kept_watches import protection_watch
 from opkit._registry.plan.parts import ANCHORS, NAMESPACES, Filters, Reference, Secondary
 from opkit._runtime.apply.no_op_applies import OwnedCache
 from opkit._runtime.cache.informer import Informer
@@ -158,9 +159,8 @@ class Linker:
         hop = Hop(index, link.secondary.served_as, watch, reader.read, via.hop if via is not None else None)
         self._references[controller, relation] = _Connected(link.secondary, hop, referenced, reader)
 
-        # An object could leave a selector unobserved, and keep its finalizer forever.
-        if relation.protect and (link.options.label_selector or link.options.field_selector):
-            watch = secondary_informer(link.secondary, WatchOptions(metadata_only=True))
+        if relation.protect:
+            watch = secondary_informer(link.secondary, protection_watch(link.options))
         # Even without `protect`, to remove the finalizers from the time when it was set.
         protector = self._protector(referring, link.secondary)
         protector.add(Referrers(referring.served_as, source, index, relation.protect), watch)

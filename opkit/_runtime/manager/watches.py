@@ -76,7 +76,7 @@ class Watches:
         self._namespaces = namespaces
         self._clusterwide = clusterwide
         self._mode = choose_mode(runtime.settings, runtime.queue_client, runtime.clock)
-        self._wiring = Wiring(runtime, self._mode)
+        self._wiring = Wiring(plan, runtime, self._mode)
         self._linker = Linker(runtime, self._mode, self._wiring.usage, self._wiring.wait_reports)
         self._dynamic = DynamicLinks(self._linker, runtime.clock.now)
         self._served: dict[ResourceKey, ServedResource] = {}

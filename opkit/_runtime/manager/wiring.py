@@ -19,7 +19,8 @@ from opkit._core.reconcile.external_fields import ExternalFields
 from opkit._logging import get_logger
 from opkit._registry.declarations.declarations import FromSettings
 from opkit._registry.plan.external_fields import UNKNOWN_FIELD, known_fields, unclear_handlers
-from opkit._registry.plan.parts import ControllerPlan, Reference, ResourcePlan
+from opkit._registry.plan.kept_watches import can_be_unselected, kept_watch, secondary_watches
+from opkit._registry.plan.parts import ControllerPlan, Parts, Reference, ResourcePlan
 from opkit._runtime.cache.informer import Informer
 from opkit._runtime.cache.predicates import FilterEvaluator, PredicateChain
 from opkit._runtime.cache.store import first_body
@@ -62,7 +63,7 @@ from opkit._runtime.resource.caches import Caches
 from opkit._runtime.resource.finalizers import FinalizerResults, Finalizers, kopf_finalizer_of
 from opkit._runtime.resource.kind import KindState
 from opkit._runtime.resource.kopf_leftovers import KopfLeftovers, WatchedVersion
-from opkit._runtime.resource.selection import ControllerSelector, KeptObjects, Selection, selects_content
+from opkit._runtime.resource.selection import ControllerSelector, KeptObjects, Selection
 from opkit._runtime.resource.tracking import ObjectTracker
 from opkit._runtime.resource.undeclared_finalizers import UndeclaredFinalizers
 from opkit._runtime.scheduling.min_interval import MinInterval
@@ -72,7 +73,6 @@ from opkit._runtime.scheduling.throttle import Throttle
 from opkit._runtime.sources.any_references import AnyReferences
 from opkit._runtime.writer.field_managers import field_manager, finalizer_manager
 from opkit._workqueue.coordinator import ControllerQueue, Coordinator
-from opkit.errors import StartupError
 
 logger = get_logger("opkit.operator")
 
@@ -90,7 +90,8 @@ def secondary_informer(served: ServedResource, options: WatchOptions) -> Informe
 class Wiring:
     """Build a `ServedResource` for each resource that API discovery finds."""
 
-    def __init__(self, runtime: Runtime, mode: Mode) -> None:
+    def __init__(self, plan: Parts, runtime: Runtime, mode: Mode) -> None:
+        self._plan = plan
         self._runtime = runtime
         self._mode = mode
         self._kinds: dict[tuple[str, str], KindState] = {}
@@ -116,14 +117,14 @@ class Wiring:
         caches = Caches(
             kind, runtime.clock.now, runtime.cache_budget, keep_managed_fields=settings.watch.keep_managed_fields
         )
-        # The whole resource decides: an object may not show its external resource yet, as during its creation.
-        may_leak = crosses_namespaces or any(plan.external_handlers for plan in plans)
-        on_leave = settings.finalizers._on_leave_for(may_leak=may_leak)
-        can_leave = bool(declared) and _can_be_unselected(planned)
+        on_leave = settings.finalizers.on_leave
+        can_leave = bool(declared) and can_be_unselected(planned)
         kept = KeptObjects(names if can_leave and on_leave is OnLeave.KEEP else [])
-        informers = self._informers(planned, caches, keeps_finalizers=bool(kept.names))
+        informers = self._informers(resource, planned, caches, keeps_finalizers=bool(kept.names))
         is_partial = any(plan.metadata_only for plan in planned)
         selectors = [self._selector(*pair, resource, kept, is_partial) for pair in zip(planned, informers, strict=True)]
+        if kept.names:
+            self._limit_caches(resource, informers, selectors, kept)
         selection = Selection(
             tracked,
             selectors,
@@ -156,11 +157,25 @@ class Wiring:
         _add_trackers(served, informers, selectors)
         return served
 
-    def _informers(self, planned: list[ControllerPlan], caches: Caches, *, keeps_finalizers: bool) -> list[Informer]:
+    def _informers(
+        self, resource: Resource, planned: list[ControllerPlan], caches: Caches, *, keeps_finalizers: bool
+    ) -> list[Informer]:
         """Return the informer that feeds each controller. Several may share one."""
+        if keeps_finalizers:
+            return [caches.informer(kept_watch(plan, resource.kind_key)) for plan in planned]
         is_shared = self._runtime.settings.watch.strategy is WatchStrategy.SHARED and len(planned) > 1
-        watches = [_watch_options(plan, is_shared=is_shared, keeps_finalizers=keeps_finalizers) for plan in planned]
-        return [caches.informer(options) for options in watches]
+        return [caches.informer(plan.watch(is_shared=is_shared)) for plan in planned]
+
+    def _limit_caches(
+        self, resource: Resource, informers: list[Informer], selectors: list[ControllerSelector], kept: KeptObjects
+    ) -> None:
+        """Keep unselected objects out of the caches, unless they may be needed as secondary objects."""
+        # The plan decides, because a link is connected only once its primary resource is served.
+        shared = {one.watch for one in secondary_watches(self._plan) if one.resource.matches_kind(resource)}
+        for informer in informers:
+            if informer.options not in shared:
+                views = [selector.view for selector in selectors if selector.store is informer.store]
+                informer.store.admits = functools.partial(kept.is_needed, views)
 
     def _register(self, served: ServedResource, informers: list[Informer], finalizer_names: list[str]) -> None:
         """Make a resource known to the parts that all of its API versions, or all resources, share."""
@@ -233,18 +248,18 @@ class Wiring:
         # Include the resource: controllers of different resources may share a name, but their writes must differ.
         full_name = f"{plan.name}@{resource}"
         labels = LabelSelector.parse(plan.label_selector) if plan.label_selector else None
-        fields = FieldSelector.parse(plan.field_selector) if plan.field_selector else None
-        watches_fields = informer.options.field_selector is not None
+        watched = FieldSelector.parse(informer.options.field_selector)
+        local = tuple(term for term in FieldSelector.parse(plan.field_selector).terms if term not in watched.terms)
         return ControllerSelector(
             store=informer.store,
             view=View(
                 labels,
-                None if watches_fields else fields,
+                FieldSelector(local) or None,
                 by_server=informer.options.label_selector is not None,
-                fields=watches_fields,
+                fields=bool(watched),
                 needs_finalizing=kept.needs_finalizing,
             ),
-            fields=fields if watches_fields else None,
+            fields=watched or None,
             filters=FilterEvaluator(
                 full_name,
                 self._runtime.clock.now,
@@ -553,11 +568,6 @@ class Wiring:
         )
 
 
-def _can_be_unselected(planned: list[ControllerPlan]) -> bool:
-    """Return whether an object can stop matching all controllers, because each has a selector."""
-    return bool(planned) and all(plan.label_selector or plan.field_selector for plan in planned)
-
-
 def _add_trackers(served: ServedResource, informers: list[Informer], selectors: list[ControllerSelector]) -> None:
     """Report the changes in the controllers' informers to the parts that the controllers share."""
     for informer in dict.fromkeys(informers):
@@ -566,21 +576,6 @@ def _add_trackers(served: ServedResource, informers: list[Informer], selectors: 
             informer.trackers.append(functools.partial(served.selector_exit.on_change, unseen))
         is_complete = not (informer.options.label_selector or informer.options.field_selector)
         informer.trackers.append(functools.partial(served.tracker.on_change, True, is_complete))
-
-
-def _watch_options(plan: ControllerPlan, *, is_shared: bool, keeps_finalizers: bool) -> WatchOptions:
-    """Return the selectors of the watch that feeds a controller. An object that keeps finalizers must stay in it."""
-    if not keeps_finalizers:
-        return plan.watch(is_shared=is_shared)
-    if not selects_content(FieldSelector.parse(plan.field_selector)):
-        return WatchOptions(None, plan.field_selector, plan.metadata_only)
-    if plan.metadata_only:
-        raise StartupError(
-            f"{plan.name} can't combine metadata_only=True with the field selector {plan.field_selector}: unselected "
-            "objects keep their finalizers, so opkit must read that field itself. Watch whole objects, select by "
-            'label, or set settings.finalizers.on_leave to "finalize" or "detach".'
-        )
-    return EVERYTHING
 
 
 def _note_external_fields(fields: ExternalFields, plans: Sequence[ResourcePlan]) -> None:

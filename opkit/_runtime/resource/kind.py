@@ -74,7 +74,9 @@ class KindState:
         if any(selection.is_sharded for selection in self.selections):
             return False
         unfiltered = (stores[EVERYTHING] for stores in self.stores if EVERYTHING in stores)
-        return any(store in self.primary_stores and namespace in store.listed for store in unfiltered)
+        return any(
+            store in self.primary_stores and store.admits is None and namespace in store.listed for store in unfiltered
+        )
 
     def note_seen(self, raw: Raw) -> None:
         """Record a state that a handler has got, so that no later run gets an older one with that name."""

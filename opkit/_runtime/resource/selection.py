@@ -26,7 +26,7 @@ lazy from opkit._leaderelection.shard_ownership import ShardOwnership
 logger = get_logger("opkit.finalizers")
 
 
-def selects_content(fields: FieldSelector) -> bool:
+def _selects_content(fields: FieldSelector) -> bool:
     """Return whether a field selector needs more than an object's name and namespace, which never change."""
     return any(path not in ("metadata.name", "metadata.namespace") for path, _, _ in fields.terms)
 
@@ -52,6 +52,10 @@ class KeptObjects:
         self.attached.pop(uid, None)
         self.claimed.discard(uid)
 
+    def is_needed(self, views: Sequence[View], raw: Raw) -> bool:
+        """Return whether the controllers with these views need an object in their cache."""
+        return any(view.selects(raw) for view in views) or not self.names.isdisjoint(finalizers(raw))
+
     def needs_finalizing(self, raw: Raw) -> bool:
         """Return whether an object has kept a finalizer that this operator installation may have attached."""
         return not self.names.isdisjoint(finalizers(raw)) and self.attached.get(identity(raw), True)
@@ -64,7 +68,7 @@ class ControllerSelector:
     store: Store
     view: View
     fields: FieldSelector | None
-    """The field selector, if the watch applies it. Otherwise, the view does."""
+    """The part of the field selector that the watch applies. The view applies the rest."""
     filters: FilterEvaluator
     field_manager: str
     finalizer_manager: str
@@ -81,7 +85,7 @@ class ControllerSelector:
     def _matches_fields(self, raw: Raw) -> bool:
         if self.fields is None:
             return True
-        if self.gets_partial_bodies and has_only_metadata(raw) and selects_content(self.fields):
+        if self.gets_partial_bodies and has_only_metadata(raw) and _selects_content(self.fields):
             return identity(raw) in self.store  # only the API server can tell
         return self.fields.matches(raw)
 
@@ -144,6 +148,10 @@ class Selection:
         """Return whether any controller handles an object, which need not be cached."""
         return any(selector.wants(raw) for selector in self.selectors)
 
+    def may_attach(self, raw: Raw) -> bool:
+        """Return whether a finalizer that is added to an object now would be removed again."""
+        return bool(self.kept.names) or self.is_wanted(raw)
+
     def is_ours(self, raw: Raw) -> bool:
         """Return whether an object is in this replica's shards. This is always true without sharding."""
         return self._shards is None or self._shards.has(self._resource.current.kind_name, raw)
@@ -166,12 +174,15 @@ class Selection:
         return [name for name in self._present(live) if self._managers.isdisjoint(managers_of_finalizer(live, name))]
 
     async def claim(self, raw: Raw, manager: str) -> None:
-        """Take over the finalizers that a selected object has from another installation, or from a backup."""
-        if identity(raw) in self.kept.claimed or is_deleting(raw):
+        """
+        Record that a selected object's finalizers are this installation's.
+
+        They may be from another one, or from a backup. And the server records no write to an object without
+        `managedFields`, such as one that was created empty.
+        """
+        if identity(raw) in self.kept.claimed or is_deleting(raw) or not self._present(raw):
             return
         self.kept.claimed.add(identity(raw))
-        if not self._present(raw):
-            return
         try:
             await finalizer_list.take_over(
                 self._writer,

@@ -39,9 +39,10 @@ class ObjectTracker:
         if change.type is ChangeType.DELETED:
             if has_primaries:
                 self._kept.forget(uid)
-            self._kind.forget(uid, reference(body), is_deleted=is_complete)
-            if is_complete or not self._kind.is_cached(uid):
-                self._on_gone(self._version.resource.current, body, is_complete)
+            is_deleted = is_complete and not change.left
+            self._kind.forget(uid, reference(body), is_deleted=is_deleted)
+            if is_deleted or not self._kind.is_cached(uid):
+                self._on_gone(self._version.resource.current, body, is_deleted)
         elif is_primary and has_finalizers and (change.type is ChangeType.ADDED or is_deleting(body)):
             self._kind.kopf_leftovers.note(body, self._version)
         if is_primary and (has_finalizers or uid in self._kind.undeclared_finalizers.tracked):

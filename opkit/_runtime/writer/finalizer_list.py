@@ -76,11 +76,11 @@ async def take_over(
     """Make `manager` the owner of the finalizers that `names_for` returns. Raises the same errors as `append`."""
 
     def patch_of(body: Raw) -> list[Raw] | None:
-        if not (names := names_for(body)) or not metadata(body).get("managedFields"):
+        if not (names := names_for(body)):
             return None
         return [
             {"op": "test", "path": "/metadata/resourceVersion", "value": metadata(body)["resourceVersion"]},
-            {"op": "replace", "path": "/metadata/managedFields", "value": with_finalizers_moved(body, names, manager)},
+            {"op": "add", "path": "/metadata/managedFields", "value": with_finalizers_moved(body, names, manager)},
         ]
 
     return await change(writer, resource, live, patch_of, manager)

@@ -83,6 +83,22 @@ def test_only_the_installation_that_attached_a_finalizer_removes_it(things, runn
         eventually(lambda: not things.exists("one"))
 
 
+@pytest.mark.rule("8.12")
+def test_an_object_that_was_created_empty_is_cleaned_up_after_it_has_left(things, running):
+    registry, reconciled, cleaned = opkit.Registry(), [], []
+    opkit.reconcile("configmaps", label_selector="tier=a", registry=registry)(lambda: reconciled.append(None))
+    opkit.finalizer("configmaps", name="example.com/backup", registry=registry)(lambda name: cleaned.append(name))
+    api, path = things.api, f"/api/v1/namespaces/{things.namespace}/configmaps"
+    api.post(path, {"metadata": {"name": "empty"}}).ok(201)
+    assert "managedFields" not in api.patch(f"{path}/empty", {"metadata": {"labels": {"tier": "a"}}}).ok()["metadata"]
+    with running(registry):
+        eventually(lambda: reconciled)
+    api.patch(f"{path}/empty", {"metadata": {"labels": None}}).ok()
+    api.delete(f"{path}/empty").ok()
+    with running(registry):
+        eventually(lambda: cleaned == ["empty"])
+
+
 def test_a_cleanup_continues_after_its_object_leaves_the_selector(things, running):
     registry, calls, is_done = opkit.Registry(), [], False
     opkit.reconcile(*THINGS, label_selector="tier=a", registry=registry)(lambda: None)

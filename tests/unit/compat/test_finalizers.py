@@ -10,12 +10,15 @@ from tests.compat.objects import dump, restore
 
 
 @each_release_with("selected.json")
-def test_finalizer_is_detached_from_an_object_that_left_the_selector_during_the_upgrade(release, event_injector):
+def test_finalizer_is_called_for_an_object_that_left_the_selector_during_the_upgrade(release, event_injector):
     op = event_injector(selecting_operator())
     restore(op, read_json(release / "selected.json"))
     op.modify(("widgets", "labels"), {"metadata": {"labels": {"tier": None}}})
     op.settle()
-    assert not op.get("widgets", "labels").metadata.get("finalizers")
+    op.restart()
+    op.delete(("widgets", "labels"))
+    op.settle()
+    assert (op.exists("widgets", "labels"), len(op.calls("drop_records"))) == (False, 1)
     assert op.get("widgets", "fields").metadata["finalizers"] == ["example.com/drop-records"]
 
 

@@ -528,7 +528,9 @@ def test_selector_exit_removes_the_finalizer_after_a_version_change(registry, ev
     async def clean():
         pass
 
-    op = event_injector(registry)
+    settings = opkit.Settings()
+    settings.finalizers.on_leave = "detach"
+    op = event_injector(registry, settings)
     a = op.add("widgets", "a", labels={"on": "yes"})
     op.settle()
     assert op.get("widgets", "a").metadata["finalizers"]

@@ -416,7 +416,7 @@ def test_finalizers_stay_while_another_selector_matches(event_injector, registry
 def test_selector_exit_during_downtime_is_handled_at_startup(event_injector, registry, strategy):
     calls = []
     cleaning(registry, calls)
-    op = event_injector(registry, settings_for(strategy))
+    op = event_injector(registry, settings_for(strategy, finalizers__on_leave=OnLeave.DETACH))
     web = op.add("widgets", "a", labels={"managed": ""})
     op.settle()
     op.restart(kill=True)
@@ -447,7 +447,7 @@ def test_selector_exit_sweep_runs_once_and_only_with_selectors(
         async def everything():
             pass
 
-    op = event_injector(registry, settings_for(strategy))
+    op = event_injector(registry, settings_for(strategy, finalizers__on_leave=OnLeave.DETACH))
     op.settle()
     op.watch("widgets").expire()
     op.settle()
@@ -579,7 +579,7 @@ def test_leaving_a_field_selector_removes_finalizers_unless_still_selected(event
     async def clean():
         pass
 
-    op = event_injector(registry, settings_for(strategy))
+    op = event_injector(registry, settings_for(strategy, finalizers__on_leave=OnLeave.DETACH))
     spec = {"containers": [{"name": "c", "image": "i"}]}
     pod = op.add("pods", "a", spec=spec, status={"phase": "Running"}, labels={"other": str(other)})
     op.settle()

@@ -105,6 +105,7 @@ def test_selector_exit_during_standby_is_handled_on_becoming_leader(event_inject
         cleaned.append(name)
 
     settings = opkit.Settings()
+    settings.finalizers.on_leave = "detach"
     settings.watch.strategy = strategy
     op = event_injector(registry, settings)
     leaves, stays, returns = (op.add("webs", name, labels={"on": "yes"}) for name in "abc")

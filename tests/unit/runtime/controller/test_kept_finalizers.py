@@ -1,12 +1,15 @@
 """Test that leaving a selector leaks no external resource or child, and that a skipped cleanup is reported."""
 
+import asyncio
 import copy
 
 import pytest
 
 import opkit
+from opkit._core.config.settings import Role
 from opkit._runtime.writer.field_managers import finalizer_manager, managers_of_finalizer
 from opkit.settings import FinalizerSettings
+from tests.unit.sharedqueue.group import Group
 
 pytestmark = pytest.mark.rule("8.11")
 
@@ -17,11 +20,11 @@ TO_BLUE = {"metadata": {"labels": {"team": "blue"}}}
 
 
 def declare(registry, resource=BUCKETS, **options):
-    """Declare a resource whose handler takes `external`. Return the names of the objects that were cleaned up."""
+    """Declare a resource with a finalizer. Return the names of the objects that were cleaned up."""
     cleaned = []
 
     @opkit.reconcile(resource, registry=registry, **(options or {"label_selector": RED}))
-    async def reconcile(external): ...
+    async def reconcile(): ...
 
     @opkit.finalizer(resource, name=CLEANUP, registry=registry)
     async def cleanup(name):
@@ -86,7 +89,7 @@ def test_children_in_other_namespaces_are_deleted_or_reported(event_injector, re
 def test_an_explicit_detach_skips_the_cleanup_with_a_warning(event_injector, registry, value, is_argument):
     cleaned = declare(registry)
     settings = opkit.Settings()
-    assert settings.finalizers.on_leave is opkit.OnLeave.DETACH
+    assert settings.finalizers.on_leave is opkit.OnLeave.KEEP
     if is_argument:
         settings.finalizers = FinalizerSettings(on_leave=value)
     else:
@@ -100,20 +103,8 @@ def test_an_explicit_detach_skips_the_cleanup_with_a_warning(event_injector, reg
     assert [CLEANUP in message for message in skipped_cleanups(op)] == [True]
 
 
-def test_other_resources_detach_by_default_with_a_warning(event_injector, registry):
-    opkit.reconcile(BUCKETS, label_selector=RED, registry=registry)(lambda: None)
-    opkit.finalizer(BUCKETS, name=CLEANUP, registry=registry)(lambda: None)
-    op = event_injector(registry)
-    bucket = op.add("buckets", "a", labels=RED)
-    op.settle()
-    op.modify(bucket, TO_BLUE)
-    op.settle()
-    assert not op.get(bucket).metadata.get("finalizers")
-    assert len(skipped_cleanups(op)) == 1
-
-
 @pytest.mark.parametrize("restarts", [True, False])
-def test_an_intent_keeps_the_finalizers_if_no_signature_names_external(event_injector, registry, restarts):
+def test_an_external_resource_is_cleaned_up_after_its_object_has_left(event_injector, registry, restarts):
     cleaned = []
 
     @opkit.reconcile(BUCKETS, label_selector=RED, registry=registry)
@@ -130,7 +121,7 @@ def test_an_intent_keeps_the_finalizers_if_no_signature_names_external(event_inj
     op.settle()
     assert cleaned == []
     op.delete(bucket)
-    op.advance(31)
+    op.settle()
     assert (cleaned, op.exists(bucket)) == (["bucket-1"], False)
 
 
@@ -261,3 +252,85 @@ def test_a_forbidden_takeover_is_logged_and_does_not_stop_the_reconcile(event_in
     op.settle()
     assert outcomes(op) == ["success"]
     assert "Failed to take over the finalizers of default/a" in caplog.text
+
+
+def test_a_finalizer_is_attached_by_hand_after_the_object_has_left(event_injector, registry):
+    cleaned = []
+
+    @opkit.reconcile(BUCKETS, label_selector=RED, registry=registry)
+    async def reconcile(cluster):
+        await asyncio.sleep(10)
+        await cluster.attach_finalizer(CLEANUP)
+
+    opkit.finalizer(BUCKETS, name=CLEANUP, registry=registry)(lambda name: cleaned.append(name))
+    op = event_injector(registry, opkit.Settings(finalizers=FinalizerSettings(auto_attach=False)))
+    bucket = op.add("buckets", "a", labels=RED)
+    op.advance(5)
+    op.modify(bucket, TO_BLUE)
+    op.advance(10)
+    op.delete(bucket)
+    op.settle()
+    assert (cleaned, op.exists(bucket)) == (["a"], False)
+
+
+def test_false_conditions_do_not_prevent_the_cleanup(event_injector, registry):
+    cleaned = []
+
+    def is_red(body):
+        return body.labels == RED
+
+    opkit.reconcile(BUCKETS, label_selector=RED, when=is_red, registry=registry)(lambda: None)
+    opkit.finalizer(BUCKETS, name=CLEANUP, when=is_red, registry=registry)(lambda name: cleaned.append(name))
+    op, bucket = unselected(event_injector, registry)
+    op.delete(bucket)
+    op.settle()
+    assert (cleaned, op.exists(bucket)) == (["a"], False)
+
+
+def test_an_object_that_leaves_and_is_deleted_while_the_operator_is_down_is_cleaned_up(event_injector, registry):
+    cleaned = declare(registry)
+    op = event_injector(registry)
+    bucket = op.add("buckets", "a", labels=RED)
+    op.settle()
+    op.watch().hold()
+    op.modify(bucket, TO_BLUE)
+    op.delete(bucket)
+    op.restart(kill=True)
+    op.watch().release()
+    op.settle()
+    assert (cleaned, op.exists(bucket)) == (["a"], False)
+
+
+@pytest.mark.parametrize("role", [Role.WATCH, Role.ALL])
+def test_a_shared_queue_cleans_up_an_unselected_object(registry, role):
+    cleaned = declare(registry)
+    with Group(registry, role=role) as group:
+        group.start("worker")
+        bucket = group.add("buckets", "a", labels=RED)
+        group.advance(10)
+        group.modify(bucket, TO_BLUE)
+        group.advance(10)
+        assert cleaned == []
+        group.delete(bucket)
+        group.advance(10)
+        assert (cleaned, group.exists(bucket)) == (["a"], False)
+
+
+@pytest.mark.parametrize("caches_all", [True, False])
+def test_unselected_objects_are_cleaned_up_once_after_their_shards_have_moved(replicas, registry, caches_all):
+    cleaned = declare(registry)
+    settings = opkit.Settings(name="buckets.example.com")
+    settings.leader_election.mode, settings.leader_election.cache_all_shards = "sharded", caches_all
+    group = replicas(registry, n=2, settings=settings)
+    names = [f"bucket-{number}" for number in range(8)]
+    buckets = [group.add("buckets", name, labels=RED) for name in names]
+    group.advance(60)
+    for bucket in buckets:
+        group.modify(bucket, TO_BLUE)
+    group.advance(10)
+    group[0].kill()
+    group.advance(120)
+    for bucket in buckets:
+        group.delete(bucket)
+    group.advance(60)
+    assert (sorted(cleaned), group.list("buckets")) == (names, [])

@@ -54,6 +54,7 @@ def test_leaving_the_selector_does_not_end_a_cleanup_that_has_begun(event_inject
         return opkit.success(requeue_after=10 if op.now < 25 else None)
 
     settings = opkit.Settings()
+    settings.finalizers.on_leave = "detach"
     settings.watch.strategy = watch
     op = event_injector(registry, settings)
     app = op.add("apps", "a", labels={"on": ""})
@@ -74,7 +75,9 @@ def test_leaving_the_selector_does_not_end_a_cleanup_that_has_begun(event_inject
 def test_a_shared_queue_keeps_a_finalizer_that_it_cannot_finish(registry, caplog):
     opkit.reconcile(*APPS, label_selector="on", registry=registry)(lambda: None)
     opkit.finalizer(*APPS, name="a.io/b", registry=registry)(lambda: opkit.success(requeue_after=10))
-    with Group(registry) as group:
+    settings = opkit.Settings()
+    settings.finalizers.on_leave = "detach"
+    with Group(registry, settings) as group:
         group.start("worker")
         app = group.add("apps", "a", labels={"on": ""})
         group.advance(5)

@@ -53,10 +53,6 @@ def test_leaving_either_selector_follows_the_policy(registry, event_injector, me
     opkit.finalizer(watch, name="example.com/cleanup", registry=registry)(nothing)
     settings = opkit.Settings()
     settings.finalizers.on_leave = policy
-    if metadata_only and policy == "keep":
-        with pytest.raises(opkit.StartupError, match="keep their finalizers"):
-            event_injector(registry, settings).drain()
-        return
     op = event_injector(registry, settings)
     node = op.add("nodes", "a", labels={"a": "x"}, spec={"unschedulable": True})
     op.settle()

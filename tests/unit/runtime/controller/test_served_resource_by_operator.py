@@ -60,7 +60,9 @@ def test_concurrent_own_writes_trigger_no_reconcile(webapps):
 
 
 def test_new_leader_removes_finalizers_from_objects_that_left_the_selector(webapps):
-    op = webapps(label_selector="on=yes", finalizers=[cleanup])
+    settings = Settings()
+    settings.finalizers.on_leave = "detach"
+    op = webapps(label_selector="on=yes", finalizers=[cleanup], settings=settings)
     web = op.add("webapps", "shop", labels={"on": "yes"})
     op.settle()
     op.lose_leadership()

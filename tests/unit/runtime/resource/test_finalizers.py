@@ -770,6 +770,7 @@ def test_manual_attach_skips_an_unselected_object(event_injector, registry):
         pass
 
     settings = opkit.Settings()
+    settings.finalizers.on_leave = "detach"
     settings.finalizers.auto_attach = False
     op = event_injector(registry, settings)
     op.drain()

@@ -38,6 +38,7 @@ def operator(event_injector, registry, connections):
 
         settings = opkit.Settings(retry=opkit.Retry(initial=10, jitter=0))
         settings.watch.strategy = "per-controller"
+        settings.finalizers.on_leave = "detach"
         return event_injector(registry, settings)
 
     return make
