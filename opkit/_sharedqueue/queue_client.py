@@ -59,6 +59,10 @@ Step = Callable[[], Awaitable[None]]
 _PAUSE, _FLUSH_TIMEOUT = 0.5, 5.0
 
 
+class _OtherOperatorError(QueueBackendError):
+    """Report that the shared queue has recorded another operator's name, which no retry changes."""
+
+
 class QueueClientListener(Protocol):
     """
     Define the callbacks with which the shared queue's client pauses, cancels and requeues the operator's reconciles.
@@ -99,6 +103,7 @@ class QueueClient:
         leader_state: LeaderState,
         hold: float,
         limit: int,
+        operator: str,
         holder: str,
         delay: Callable[[int], float],
         listener: QueueClientListener,
@@ -110,7 +115,7 @@ class QueueClient:
 
         `limit` is the number of entries to buffer during an outage. `delay` returns the backoff in seconds for a number
         of failures. `watches` means that this process watches the cluster, so it fills the queue and reports its size
-        as metrics.
+        as metrics. `operator` is the name that the queue must have recorded, if it has one.
         """
         self._backend = backend
         self._take: Callable[..., Awaitable[ClaimResult]] = backend.take
@@ -119,6 +124,7 @@ class QueueClient:
         self._list_failed: Callable[[int], Awaitable[Sequence[Entry]]] | None = getattr(backend, "failed_entries", None)
         self.lists_failures = self._list_failed is not None
         """Whether the backend can list the entries of failing objects. A custom backend may lack that."""
+        self._record_operator: Callable[[str], Awaitable[str]] | None = getattr(backend, "record_operator", None)
         self.failure_listeners: dict[tuple[str, str], Callable[[Sequence[Entry], float], None]] = {}
         """By resource and controller: what gets the failing objects' entries, and the time that the list covers."""
         self._is_counted = False
@@ -126,6 +132,7 @@ class QueueClient:
         self._clock = clock
         self._leader_state = leader_state
         self._hold = hold
+        self._operator = operator
         self._holder = holder
         self._delay = delay
         self._listener = listener
@@ -152,14 +159,33 @@ class QueueClient:
         """
         Connect to the shared queue, and keep sending updates and extending claims until cancelled.
 
-        Raises `QueueBackendError` if the configuration is wrong.
+        Raises `QueueBackendError` if the configuration is wrong, or the queue is another operator's.
         """
         await self._when_available(self._backend.open)
-        self._identity = await self._when_available(self._backend.identity)
+        self._identity = await self._when_available(self._checked_identity)
         self._mark_available()
         self._opened.set()
         steps: list[Step] = [functools.partial(self._send, sender) for sender in (self.outbox.send, self._ends.send)]
-        await asyncio.gather(*map(self._repeat, [*steps, self._maintain] + [self._count] * self._watches))
+        steps += [self._maintain] + [self._count] * self._watches
+        tasks = [self._loop.create_task(self._repeat(step)) for step in steps]
+        try:
+            await asyncio.gather(*tasks)
+        finally:
+            for task in tasks:
+                task.cancel()
+
+    async def _checked_identity(self) -> str:
+        """Return the queue's identity. If that is new, record the operator's name, which may have been lost too."""
+        identity = await self._backend.identity()
+        if identity == self._identity or self._record_operator is None:  # a custom backend may lack that
+            return identity
+        if (recorded := await self._record_operator(self._operator)) != self._operator:
+            raise _OtherOperatorError(
+                f"the shared queue belongs to the operator {recorded!r}, but this one's settings.name is "
+                f"{self._operator!r}, and each would drop the other's entries. Give this one its own queue with "
+                "--queue-name. Do the same if you have renamed it: a watcher fills the new queue when it starts"
+            )
+        return identity
 
     async def _when_available[T](self, call: Callable[[], Awaitable[T]]) -> T:
         while True:
@@ -235,6 +261,8 @@ class QueueClient:
         while not (self._leaving.is_set() and asyncio.current_task() in self._takers):
             try:
                 await step()
+            except _OtherOperatorError:
+                raise
             except QueueBackendError as error:
                 await self._fail(error)
             except Exception as error:  # a custom backend's error, or a bug
@@ -370,7 +398,7 @@ class QueueClient:
         await self._extend()
         for entry in await self._backend.reclaim(self._delay_of):
             self._log_expiry(entry)
-        identity = await self._backend.identity()
+        identity = await self._checked_identity()
         if self._failed_senders:
             return
         self._mark_available()  # first, because a full outbox rejects entries during an outage

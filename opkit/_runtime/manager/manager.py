@@ -625,6 +625,7 @@ class Manager:
             leader_state=self._leader_state,
             hold=settings.queue.visibility_timeout,
             limit=settings.queue.limit,
+            operator=settings.name,
             holder=PodIdentity.here().identity(rng),
             delay=lambda failures: settings.retry.delay(failures, rng.random()),
             listener=self.leading,

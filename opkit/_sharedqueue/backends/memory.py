@@ -47,6 +47,7 @@ class Data:
     held: dict[tuple[str, str], _Claim] = dataclasses.field(default_factory=dict)
     tokens: Iterator[int] = dataclasses.field(default_factory=lambda: itertools.count(1))
     identity: str = dataclasses.field(default_factory=lambda: uuid.uuid4().hex)
+    operator: str | None = None
     wakeups: dict[MemoryBackend, defaultdict[tuple[str, str], asyncio.Event]] = dataclasses.field(default_factory=dict)
     """The events that wake each waiting client when work arrives, by resource and controller."""
 
@@ -54,6 +55,7 @@ class Data:
         """Drop all data, like a backend that restarts without persistence."""
         self.waiting.clear()
         self.held.clear()
+        self.operator = None
         self.identity = uuid.uuid4().hex
 
 
@@ -84,6 +86,12 @@ class MemoryBackend:
     async def identity(self) -> str:
         self._now()
         return self.data.identity
+
+    async def record_operator(self, name: str) -> str:
+        self._now()
+        if self.data.operator is None:
+            self.data.operator = name
+        return self.data.operator
 
     async def put(self, entries: Sequence[Entry]) -> None:
         now = self._now()

@@ -81,6 +81,10 @@ class PostgresBackend:
             await self._connections.fetch(sql.MARK)
         return str(rows[0][0])
 
+    async def record_operator(self, name: str) -> str:
+        (row,) = await self._connections.fetch(sql.RECORD_OPERATOR, name)
+        return str(row["entry"])
+
     async def put(self, entries: Sequence[Entry]) -> None:
         for queue, batch in _batches(entries, lambda entry: (entry.resource, entry.controller)):
             await self._write(sql.PUT, queue, {(entry.request.key, 0): entry for entry in batch})

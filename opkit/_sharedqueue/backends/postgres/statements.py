@@ -68,6 +68,13 @@ WITH start AS (
 INSERT INTO holds VALUES ('', '', '', 0, '', 'infinity', 'infinity', gen_random_uuid()) ON CONFLICT DO NOTHING
 """
 
+# The operator's name is another marker row, which every release ignores. Unlike DO NOTHING, the update returns a row
+# that a concurrent client has just inserted.
+RECORD_OPERATOR = """
+INSERT INTO entries VALUES ('', '', 'operator', 0, 'infinity', $1)
+ON CONFLICT (uid, resource, controller) DO UPDATE SET entry = entries.entry RETURNING entry
+"""
+
 # Shared by `put` and `done`: write `arriving` if there is no row, or if the row that it was merged with is unchanged.
 # That row is identified by its ctid and xmin.
 _WRITE = """

@@ -119,6 +119,10 @@ class RedisBackend:
     async def identity(self) -> str:
         return await self._connections.identity()
 
+    async def record_operator(self, name: str) -> str:
+        _, recorded = await self._connections.run("record_operator", name)
+        return str(recorded)
+
     async def put(self, entries: Sequence[Entry]) -> None:
         await self._change([_Change(None, entry) for entry in entries])
 

@@ -13,6 +13,7 @@ name in braces, so that Redis Cluster keeps them on one node:
     held:RESOURCE               the claims by UID, as four lines: token, expiry, `[controller, holder]`, entry
     token                       the last issued token
     identity                    a random value, set by the first client
+    operator                    the name of the first operator that has used the queue
     news                        the channel: "DUE QUEUE" of the earliest entry that a call has made available
 """
 
@@ -301,6 +302,11 @@ end
 
 function commands.expired()
   return all_held(null, null, math.huge, now)
+end
+
+function commands.record_operator(operator)
+  call('SET', name .. ':operator', operator, 'NX')
+  return call('GET', name .. ':operator')
 end
 
 function commands.cancel(places)
