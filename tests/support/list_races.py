@@ -1,7 +1,6 @@
-"""Generate two edits of a list whose items have an identity that opkit can't see, and check their result."""
+"""Generate two edits of a list whose items have an identity that opkit can't see."""
 
 import dataclasses
-import itertools
 import random
 from typing import NamedTuple
 
@@ -20,7 +19,6 @@ class Shape(NamedTuple):
 
     dump: object
     load: object
-    is_nested: bool = False
 
 
 def each(dump, load):
@@ -31,7 +29,6 @@ def inside_an_item(shape):
     return Shape(
         lambda entries: [{"name": "other"}, {"name": "outer", "items": shape.dump(entries)}],
         lambda items: shape.load(items[1]["items"]),
-        is_nested=True,
     )
 
 
@@ -66,27 +63,30 @@ class Step(NamedTuple):
     state: str = ""
     neighbors: tuple = ()
 
-    def results(self, entries):
-        """Return the lists that the step can produce. An entry may go next to either neighbor."""
+    def applied_to(self, entries):
+        """Return the list after the step. An entry goes next to a neighbor that is left, or else first."""
         found = next((entry for entry in entries if entry.id == self.id), None)
         others = tuple(entry for entry in entries if entry.id != self.id)
         if self.verb == "remove":
-            return [others]
+            return others
         if self.verb == "change":
-            return [tuple(entry._replace(state=self.state) if entry is found else entry for entry in entries)]
+            return tuple(entry._replace(state=self.state) if entry is found else entry for entry in entries)
         if (self.verb == "move") != (found is not None):
-            return [entries]
+            return entries
         ids = [START, *(entry.id for entry in others), END]
         before, after = self.neighbors
-        places = [ids.index(one) - shift for one, shift in ((after, 1), (before, 0)) if one in ids]
-        entry = found or Entry(self.id)
-        return [(*others[:place], entry, *others[place:]) for place in places or range(len(others) + 1)]
+        place = next((ids.index(one) - shift for one, shift in ((after, 1), (before, 0)) if one in ids), 0)
+        return (*others[:place], found or Entry(self.id), *others[place:])
 
 
 def applied(edit, entries):
     for step in edit:
-        entries = step.results(entries)[0]
+        entries = step.applied_to(entries)
     return entries
+
+
+def without_beats(entries):
+    return tuple(entry._replace(beat=0) for entry in entries)
 
 
 def random_edit(rng, entries, new_ids):
@@ -115,38 +115,3 @@ class Race:
         ids = rng.sample(range(USERS * USERS), USERS * USERS)
         initial = tuple(Entry(ids.pop(), rng.choice(STATES[:2])) for _ in range(rng.randint(1, 5)))
         return cls(initial, random_edit(rng, initial, ids), random_edit(rng, initial, ids))
-
-    def allows(self, entries):
-        """Return whether the two edits could have produced a list, one after the other."""
-        ways = [equivalent_edits(self.initial, edit) for edit in (self.ours, self.theirs)]
-        for first, second in itertools.chain(itertools.product(*ways), itertools.product(*reversed(ways))):
-            lists = {self.initial}
-            for step in (*first, *second):
-                lists = {result for before in lists for result in step.results(before)}
-            if entries in lists:
-                return True
-        return False
-
-
-def equivalent_edits(initial, edit):
-    """Return the edits with no more steps that give the same list. A client sends only that list, not its steps."""
-    result = applied(edit, initial)
-    changes = [Step("change", entry.id, entry.state) for entry in result if entry not in initial]
-    others = [step for step in edit if step.verb != "change"]
-    found, ways = [] if others else [changes], [([], initial)]
-    for _ in others:
-        ways = [
-            ([*steps, step], step.results(entries)[0])
-            for steps, entries in ways
-            for step in similar_steps(others, entries)
-        ]
-        found += [[*steps, *changes] for steps, entries in ways if applied(changes, entries) == result]
-    return [edit, *found]
-
-
-def similar_steps(steps, entries):
-    for verb, id_, *_ in steps:
-        for one in [entry.id for entry in entries] if verb == "move" else [id_]:
-            ids = [START, *(entry.id for entry in entries if entry.id != one), END]
-            for neighbors in itertools.pairwise(ids) if verb != "remove" else [()]:
-                yield Step(verb, one, neighbors=neighbors)

@@ -1,7 +1,6 @@
 """Test on a real API server that operators undo neither each other's writes nor a user's."""
 
 import asyncio
-import contextlib
 import queue
 import threading
 
@@ -9,8 +8,8 @@ import pytest
 from kubernetes.client import ApiClient, CoreV1Api, V1Deployment, V1EnvVar
 
 import opkit
-from tests.e2e.kube.conftest import GROUP, Things
-from tests.support.client import Api, eventually
+from tests.e2e.kube.conftest import GROUP
+from tests.support.client import eventually
 
 pytestmark = [pytest.mark.rule("7.34"), pytest.mark.full]
 
@@ -87,25 +86,6 @@ def test_a_user_edits_the_image_during_each_run(api, namespace, running):
             env = [{"name": "REVISION", "value": str(number)}]
             eventually(lambda env=env: container().get("env") == env, 30)
             assert container()["image"] == f"web:{number}"
-
-
-@pytest.mark.rule("7.40")
-def test_a_repeated_conflict_names_the_field_manager_and_then_ends(api, things, running):
-    registry = opkit.Registry()
-    beats = []
-    own_api = Api(api.url, api.token, api.certificate)  # a connection serves one thread
-
-    @opkit.reconcile(f"things.v1.{GROUP}", registry=registry)
-    def attach(name, status, patch):
-        beats.append(f"beat-{len(beats)}")
-        Things(own_api, things.namespace).patch(name, {"status": {"parents": beats[-1:]}}, "/status?fieldManager=agent")
-        patch.status["parents"] = [*status.get("parents", []), "ours"]
-
-    things.create("route")
-    with contextlib.closing(own_api), running(registry) as process:
-        eventually(lambda: "ours" in parents_of(things.get("route")), 60)
-    assert parents_of(things.get("route")) == [beats[-1], "ours"]
-    assert "field manager 'agent'" in str(process.watcher.calls[2].error)
 
 
 @pytest.mark.rule("11.3")

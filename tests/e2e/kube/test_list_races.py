@@ -1,4 +1,4 @@
-"""Test on a real API server that the stored list is one that two concurrent edits could have produced."""
+"""Test on a real API server that a handler's edit of a list is applied to the result of a concurrent edit."""
 
 import asyncio
 import concurrent.futures
@@ -11,13 +11,13 @@ import opkit
 from opkit._core.reconcile.report import Outcome
 from tests.e2e.kube.conftest import GROUP, Watcher
 from tests.support.client import eventually
-from tests.support.list_races import SHAPES, Race, Shape, applied
+from tests.support.list_races import SHAPES, Race, Shape, applied, without_beats
 
-pytestmark = [pytest.mark.rule("7.34", "7.40"), pytest.mark.full]
+pytestmark = [pytest.mark.rule("7.34"), pytest.mark.full]
 
 THINGS = f"things.v1.{GROUP}"
 RACES = 200
-COMBINING_CALL = 5
+LAST_CONTESTED_CALL = 5
 
 
 @dataclasses.dataclass
@@ -59,16 +59,19 @@ class Case:
             self.store(things, [e._replace(beat=self.beats) if e.id == self.heartbeat_id else e for e in stored])
 
     def interfere(self, things):
-        """Store the other edit in the first call or, after a heartbeat in each call, in the combining one."""
+        """Store the other edit in the first call or, after a heartbeat in each call, in a later one."""
         self.calls += 1
         self.beat(things)
-        if self.calls == (1 if self.heartbeat_id is None else COMBINING_CALL):
+        if self.calls == (1 if self.heartbeat_id is None else LAST_CONTESTED_CALL):
             self.store(things, applied(self.race.theirs, self.entries(things.get(self.name))))
             self.is_edited = True
 
     def is_lawful(self, entries):
         has_last_beat = all(entry.beat == self.beats for entry in entries if entry.id == self.heartbeat_id)
-        return has_last_beat and self.race.allows(tuple(entry._replace(beat=0) for entry in entries))
+        theirs = applied(self.race.theirs, self.race.initial)
+        # A list that is already stored is no conflict, so the handler is not called with it.
+        is_same_edit = without_beats(entries) == theirs == applied(self.race.ours, self.race.initial)
+        return has_last_beat and (is_same_edit or without_beats(entries) == applied(self.race.ours, theirs))
 
 
 def test_both_edits_are_stored(things, registry, running, monkeypatch):
@@ -102,4 +105,3 @@ def test_both_edits_are_stored(things, registry, running, monkeypatch):
     results = [(case, case.entries(things.get(case.name))) for case in cases.values()]
     unlawful = [f"{case.race} has stored {entries}" for case, entries in results if not case.is_lawful(entries)]
     assert not unlawful, f"{len(unlawful)} of {RACES} lists are unlawful"
-    assert any(case.calls == COMBINING_CALL for case in cases.values()), "no list was combined"

@@ -20,6 +20,9 @@ from tests.unit.runtime.invariants.world import World
 WRITES = ["write owner", "write status"]
 REQUESTS = [*WRITES, "get owner"]
 
+# Fewer than the ten after which a finalizer gives up its patch.
+CONTESTED_RUNS = 7
+
 
 class SecondClientWorld(World):
     """Run one process, which is never killed. Any 24 consecutive seeds cover all forms of the operator."""
@@ -121,16 +124,21 @@ class SecondClientScenario(Scenario):
         self.edit_between_requests(begin)
 
     def beat_steadily(self, begin):
-        """Change an entry in each list more often than a run lasts, and expect the task to be done meanwhile."""
+        """Change an entry in each list during several runs, and expect the task to be done once that ends."""
         self.world.advance(60)  # earlier faults end
         self.beat()
+        earlier_runs = len(self.oracle.runs)
         begin()
         for _ in range(400):
             self.world.advance(0.15)
             self.beat()
-            if not self.oracle.missing_paths(self.name) and not self.oracle.is_stuck(self.name):
-                return
-        self.oracle.check(False, "7 (starved)", f"{self.name} makes no progress beside a heartbeat")
+            is_done = not self.oracle.missing_paths(self.name) and not self.oracle.is_stuck(self.name)
+            if is_done or len(self.oracle.runs) - earlier_runs >= CONTESTED_RUNS:
+                break
+        else:
+            self.oracle.check(False, "7 (starved)", f"the handler of {self.name} is not called again after a conflict")
+        self.world.advance(60)
+        self.oracle.check_settled()
 
     # Steps
 

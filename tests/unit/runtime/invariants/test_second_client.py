@@ -11,7 +11,7 @@ from tests.unit.runtime.invariants.second_client_scenario import SecondClientSce
 SEEDS = seeds(48)
 
 
-@pytest.mark.rule("7.3", "7.28", "7.34", "7.40", "8.9", "18.5", "18.8")
+@pytest.mark.rule("7.3", "7.28", "7.34", "8.9", "18.5", "18.8")
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.full(keep=3)
 def test_no_write_undoes_another_clients_change(seed, caplog):

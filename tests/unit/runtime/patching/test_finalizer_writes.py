@@ -81,24 +81,18 @@ def archive(monkeypatch, tmp_path, registry):
 @pytest.mark.parametrize("has_version", [False, True])
 @pytest.mark.parametrize("error_condition", [None, "Synced"])
 @pytest.mark.parametrize("strategy", opkit.WatchStrategy)
-def test_a_finalizer_that_causes_its_conflict_lets_its_object_leave(
+def test_a_finalizer_that_always_conflicts_gives_up_only_in_a_deletion(
     leave, archive, has_version, error_condition, strategy
 ):
     op, app = leave(archive, strategy=strategy, error_condition=error_condition, spec={"hasVersion": has_version})
+    op.advance(1800)
+    calls = len(op.calls("archive"))
+    assert calls > 10 and op.get(app).metadata["finalizers"] == [FINALIZER]
+    op.delete(app)
     op.advance(7200)
-    assert (op.get(app).metadata.get("finalizers"), len(op.calls("archive"))) == (None, 10)
+    assert not op.exists(app) and len(op.calls("archive")) >= calls + 10
     ((reason, message),) = warning_events(op)
     assert reason == "PatchDropped" and "archive" in message
-
-
-@pytest.mark.rule("8.9")
-def test_a_change_between_two_calls_restarts_the_count(leave, archive):
-    op, app = leave(archive, spec={"hasVersion": False})
-    op.advance(20)
-    calls = len(op.calls("archive"))
-    op.modify_status(app, {"conditions": [{"type": "Approved", "status": "True"}]})
-    op.advance(36000)
-    assert (op.get(app).metadata.get("finalizers"), len(op.calls("archive"))) == (None, calls + 10)
 
 
 @pytest.mark.rule("8.9")

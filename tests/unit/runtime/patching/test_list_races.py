@@ -1,16 +1,17 @@
-"""Test that the stored list is one that two concurrent edits could have produced, one after the other."""
+"""Test that of two concurrent edits of a list, one is applied to the result of the other."""
 
 import asyncio
+import itertools
 import logging
 import random
 
 import pytest
 
 import opkit
-from tests.support.list_races import SHAPES, Race, applied
+from tests.support.list_races import SHAPES, Race, applied, without_beats
 from tests.support.sizes import seeds
 
-pytestmark = pytest.mark.rule("7.34", "7.40")
+pytestmark = pytest.mark.rule("7.34")
 
 APPS = "apps.v1.example.com"
 RACES = 20
@@ -44,7 +45,7 @@ def start(event_injector, races, shape, source):
 
 
 def play(op, name, race, shape, rng, *, has_heartbeat):
-    """Make their edit during a call, and return the entries that are stored in the end."""
+    """Make their edit during a call, and check the entries that are stored in the end."""
     app = op.add(APPS, name, status={"items": shape.dump(race.initial)})
 
     def stored():
@@ -59,24 +60,19 @@ def play(op, name, race, shape, rng, *, has_heartbeat):
     def has_succeeded():
         return any(call.outcome == "success" for call in calls())
 
-    # Lists are combined from the fifth call.
-    call, delay = rng.choice([1, 5, 5, 5]) if has_heartbeat else 1, rng.randrange(3)
+    call, delay = rng.choice([1, 3, 6]) if has_heartbeat else 1, rng.randrange(3)
     member = rng.choice(race.initial).id if has_heartbeat else None
-    is_edited = False
-    for beat in range(1, 80):
-        if not is_edited and (has_succeeded() or (len(calls()) >= call and (delay := delay - 1) < 0)):
-            store(applied(race.theirs, stored()))
-            is_edited = True
-        if is_edited and has_succeeded():
+    for beat in itertools.count(1):
+        if has_succeeded() or (len(calls()) >= call and (delay := delay - 1) < 0):
             break
         store([entry._replace(beat=beat) if entry.id == member else entry for entry in stored()])
         op.advance(BEAT)
         assert all(entry.beat == beat for entry in stored() if entry.id == member), race
-    is_same_item = shape.is_nested or any(step.id == member and step.verb != "move" for step in race.ours)
-    assert has_succeeded() or is_same_item, f"{race} waits for the heartbeat of another item"
+    first, second = (race.ours, race.theirs) if has_succeeded() else (race.theirs, race.ours)
+    store(applied(race.theirs, stored()))
     op.settle()
     assert has_succeeded(), race
-    return tuple(entry._replace(beat=0) for entry in stored())
+    assert without_beats(stored()) == applied(second, applied(first, race.initial)), race
 
 
 @pytest.mark.parametrize("seed", seeds(len(SHAPES)))
@@ -90,5 +86,4 @@ def test_both_edits_are_stored(event_injector, caplog, seed, source, has_heartbe
     races = [Race.of(rng) for _ in range(RACES)]
     op = start(event_injector, races, shape, source)
     for index, race in enumerate(races):
-        entries = play(op, str(index), race, shape, rng, has_heartbeat=has_heartbeat)
-        assert race.allows(entries), f"{race} has stored {entries}"
+        play(op, str(index), race, shape, rng, has_heartbeat=has_heartbeat)
