@@ -1,16 +1,12 @@
 """Turn YAML and JSON documents into the Kubernetes objects that they describe."""
 
-import functools
 import json
 from typing import Any
 
 from opkit._core.api.body import Raw
 from opkit._files import json_yaml, limits, reader
 from opkit._files.reader import FileError
-from opkit._logging import get_logger
 from opkit._redaction.frames import hides_variables
-
-logger = get_logger("opkit.objects")
 
 _SOURCE = "<manifests>"
 """The name of the text in errors."""
@@ -30,13 +26,10 @@ def load_manifests(text: str | bytes) -> list[dict[str, Any]]:
     replaced by their items, and the `uid`, `resourceVersion` and `managedFields` of an export are dropped. The
     manifests keep their order, and share no values, so each can be edited.
 
-    One value differs: if a `|` or `>` block ends the text without a final newline, kubectl adds one. This function
-    logs a warning instead, so that an upgrade changes no stored value. For kubectl's value, append a newline.
+    Raises `ValueError` for empty text, which a failed program prints, and with which `cluster.sync` would prune all
+    children. Text that has only whitespace or comments gives an empty list.
 
-    Text without a manifest gives an empty list, with which `cluster.sync` prunes all children. So check the exit
-    status of the program that printed it.
-
-    Raises `ValueError` for invalid text, a document that is not a manifest, two manifests without `---` between them,
+    It also raises that for invalid text, a document that is not a manifest, two manifests without `---` between them,
     or input above the limits. The message has the line, but none of the content.
 
     ```python
@@ -50,8 +43,14 @@ def load_manifests(text: str | bytes) -> list[dict[str, Any]]:
             f"load_manifests() takes YAML or JSON as str or bytes, not {type(text).__name__}; "
             "for a file, pass Path(...).read_bytes(), and for a finished process its stdout"
         )
+    if not text:
+        raise FileError(
+            f"{_SOURCE}: the text is empty; check whether the program that printed it has failed. If no manifests are "
+            'intended, pass `text or "\\n"`'
+        )
     data = text.encode(errors="surrogatepass") if isinstance(text, str) else text
-    documents = _documents(data)
+    # A second `kind` starts another object. If it replaced the first, `sync` would prune that one.
+    documents = reader.decode_documents(data, _SOURCE, allow_duplicate_keys=True, unique_keys={"kind"})
     if len(documents) == 1 and isinstance(documents[0], str) and b"\n" not in data.strip():
         raise FileError(f"{_SOURCE}:1: not a manifest; if it is the name of a file, pass Path(...).read_bytes()")
     manifests = []
@@ -63,35 +62,7 @@ def load_manifests(text: str | bytes) -> list[dict[str, Any]]:
         except FileError as error:
             line = json_yaml.first_line(data, number)
             raise FileError(f"{_SOURCE}:{line}: {error}" if line else f"{_SOURCE}: {error}") from None
-    if manifests and _ends_inside_a_block(data, documents):
-        _warn_once_of_last_line(manifests[-1]["kind"])
     return manifests
-
-
-def _documents(data: bytes, *, completes_last_line: bool = False) -> list[Any]:
-    # A second `kind` starts another object. If it replaced the first, `sync` would prune that one.
-    return reader.decode_documents(
-        data, _SOURCE, allow_duplicate_keys=True, unique_keys={"kind"}, completes_last_line=completes_last_line
-    )
-
-
-def _ends_inside_a_block(data: bytes, documents: list[Any]) -> bool:
-    """Return whether a final newline would change the last value in the documents of `data`."""
-    if data.endswith(b"\n") or (b"|" not in data and b">" not in data):
-        return False
-    try:
-        return documents != _documents(data, completes_last_line=True)
-    except FileError:  # a tag such as `!!int` does not accept the newline
-        return True
-
-
-@functools.lru_cache(maxsize=100)
-def _warn_once_of_last_line(kind: str) -> None:
-    logger.warning(
-        "The text for load_manifests() ends inside a block of a %r manifest, so that value lacks the final newline "
-        "that kubectl would add. To add it, end the text with a newline. To keep the value, write |- or >-.",
-        kind,
-    )
 
 
 def _is_pull_report(document: Any) -> bool:

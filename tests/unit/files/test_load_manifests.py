@@ -40,9 +40,26 @@ def test_each_format_gives_the_manifests_in_order(name):
     assert opkit.load_manifests(FORMATS[name]) == BOTH
 
 
-@pytest.mark.parametrize("text", ["", b"", "\n", "---\n# Source: c/off.yaml\n", "kind: List\nitems:\n"])
+@pytest.mark.parametrize("text", ["\n", b" ", "---\n# Source: c/off.yaml\n", "kind: List\nitems:\n"])
 def test_text_without_manifests_gives_none(text):
     assert opkit.load_manifests(text) == []
+
+
+@pytest.mark.parametrize("text", ["", b""])
+def test_empty_output_prunes_nothing(event_injector, text):
+    registry = opkit.Registry()
+
+    @opkit.reconcile("addons.v1.example.com", owns=["configmaps"], registry=registry)
+    async def reconcile(spec, cluster):
+        await cluster.sync(opkit.load_manifests(text if spec["fails"] else as_yaml("a")))
+
+    op = event_injector(registry)
+    addon = op.add("addons", "base", spec={"fails": False})
+    op.settle()
+    op.modify(addon, {"spec": {"fails": True}})
+    op.advance(60)
+    assert op.exists("configmaps", "a")
+    assert isinstance(error := op.calls()[-1].error, ValueError) and r'pass `text or "\n"`' in str(error)
 
 
 def test_values_are_read_as_by_kubectl():
@@ -115,28 +132,12 @@ def test_only_text_is_accepted(value):
         opkit.load_manifests(value)
 
 
-@pytest.mark.parametrize("end", ["\n", "\r\n", "\n---", "\n# the end"], ids=repr)
+@pytest.mark.parametrize("end", ["", "\n", "\r\n", "\n---", "\n# the end"], ids=repr)
 @pytest.mark.parametrize(("style", "value"), [("|", "a\nb\n"), ("|+", "a\nb\n"), (">", "a b\n"), ("|-", "a\nb")])
-def test_a_block_at_the_end_is_read_as_by_kubectl(style, value, end, caplog):
-    (manifest,) = opkit.load_manifests(f"{as_yaml('a')}data:\n  text: {style}\n    a\n    b{end}")
+@pytest.mark.parametrize("convert", [str, str.encode])
+def test_a_block_at_the_end_is_read_as_by_kubectl(style, value, end, convert):
+    (manifest,) = opkit.load_manifests(convert(f"{as_yaml('a')}data:\n  text: {style}\n    a\n    b{end}"))
     assert manifest["data"] == {"text": value}
-    assert not caplog.messages
-
-
-@pytest.mark.parametrize(
-    ("style", "kind", "warnings"), [("|", "Literal", 1), (">", "Folded", 1), ("|-", "Stripped", 0)]
-)
-def test_a_block_without_a_final_newline_keeps_its_released_value(style, kind, warnings, caplog):
-    """Jinja drops a template's final newline. A new one would change a stored password, or run a Job again."""
-    text = f"apiVersion: example.com/v1\nkind: {kind}\nmetadata: {{name: a}}\npassword: {style}\n  hunter2"
-    for _ in range(2):
-        assert opkit.load_manifests(text)[0]["password"] == "hunter2"
-    assert caplog.text.count(f"a block of a '{kind}' manifest") == warnings
-    assert "hunter2" not in caplog.text
-
-
-def test_a_tagged_block_without_a_final_newline_is_accepted():
-    assert opkit.load_manifests(f"{as_yaml('a')}size: !!int |\n  3")[0]["size"] == 3
 
 
 def test_a_test_applies_such_a_block_as_kubectl_does(event_injector, tmp_path):
