@@ -167,6 +167,9 @@ class SimulatedCluster:
             "apply", resource, None, request, Sent(name, namespace, body), lambda: 201 if is_new else 200
         )
 
+    async def scan(self, group: str) -> Sequence[Resource]:
+        return [resource for resource in self.store.resources() if resource.group == group]
+
     async def schema(self, resource: Resource) -> Raw | None:
         schema = self._endpoint(resource).version.schema
         return schema.source if schema is not None else None

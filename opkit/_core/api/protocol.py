@@ -257,6 +257,9 @@ class ClusterApi(Protocol):
     ) -> Raw:
         """Send a server-side apply with `manager` as the field manager."""
 
+    async def scan(self, group: str) -> Sequence[Resource]:
+        """Return the resources in all versions of an API group."""
+
     async def schema(self, resource: Resource) -> Raw | None:
         """Return the OpenAPI v3 schema of a resource, or `None` if the server has not published one."""
 

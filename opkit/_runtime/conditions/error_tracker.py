@@ -157,6 +157,16 @@ class ErrorTracker:
             self.resource.current.kind_name,
         )
 
+    def note_pruned_generation(self, subject: Subject) -> None:
+        """Warn once that the API server drops the observed generation of `health=True`."""
+        self._warn_once(
+            subject,
+            "%s has health=True, but the CRD of %s lacks status.observedGeneration. Apply a CRD that `opkit check` "
+            "accepts.",
+            self.name,
+            subject.resource.kind_name,
+        )
+
     def note_rejected(self, subject: Subject, error: ApiError) -> None:
         """Warn once if the API server rejects the condition because the status lacks other fields."""
         causes = error.details.get("causes") or ()

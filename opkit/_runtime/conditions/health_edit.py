@@ -12,6 +12,7 @@ from opkit._core.api.health import (
     is_observed,
     observed_generation,
 )
+from opkit._core.reconcile.dropped_fields import counts_as_success
 from opkit._core.reconcile.report import Outcome
 from opkit._crd.objects import as_json
 from opkit._runtime.conditions.error_condition import (
@@ -111,12 +112,14 @@ class HealthEdit:
         if raw is None or not self._is_reporter or is_observed(raw):
             return again
         self._tracker.outdated_runs[run.uid] = outdated_runs + 1
-        if run.report.outcome is not Outcome.SUCCESS and not (run.has_failed and self._is_final()):
+        if not counts_as_success(run.report) and not (run.has_failed and self._is_final()):
             return again  # it is retried anyway
         if metadata(raw).get("generation") != self._generation:
             # Back off, because a handler may change the spec in every run.
             delay = self._policy.retry.delay(outdated_runs, 0.5) if outdated_runs else 0
             repeat = rerun(run.request, raw, now + delay)
+        elif run.has_failed and counts_as_success(run.report):
+            return again  # each run would lose the handler's fields again
         else:
             repeat = Request(run.uid, now + _CRD_RECHECK, RESYNC_ONLY, generation=self._generation, low_priority=True)
         return again if again is not None and again.due <= repeat.due else repeat

@@ -2,7 +2,7 @@
 
 from opkit._core.api.body import Raw, metadata
 from opkit._core.api.conditions import Conditions, is_changed, stored
-from opkit._core.api.health import HEALTH_CONDITIONS, READY
+from opkit._core.api.health import HEALTH_CONDITIONS, READY, observed_generation
 from opkit._core.reconcile.report import Outcome, Report, Subject
 from opkit._core.reconcile.triggers import Trigger
 from opkit._runtime.conditions.error_condition import Action, content_hash, find_condition, is_error, is_false
@@ -100,12 +100,12 @@ class ManagedConditions:
         if self._has_error:
             self._tracker.note_rejected(self.subject, error)
 
-    def unexplained(self, dropped: list[str]) -> list[str]:
-        """Warn if the API server has dropped the error condition, or else return the dropped fields."""
-        if not self._has_error or {"status", "status.conditions"}.isdisjoint(dropped):
-            return dropped
-        self._tracker.note_pruned(self.subject)
-        return []
+    def note_stored(self, sent: Raw, response: Raw) -> None:
+        """Warn if the API server has dropped a field that opkit maintains."""
+        if self._has_error and stored(sent) and not stored(response):
+            self._tracker.note_pruned(self.subject)
+        elif self._health is not None and observed_generation(sent) and observed_generation(response) is None:
+            self._tracker.note_pruned_generation(self.subject)
 
     def complete(self, before: list[Raw], wanted: list[Raw], edit: ConditionsEdit) -> list[Raw]:
         """Return the conditions that the handler wants, with the errors and the health. `before` is stored."""

@@ -3,7 +3,8 @@
 from collections.abc import Callable
 
 from opkit._core.api.body import Raw, finalizers, identity, is_deleting, reference
-from opkit._core.reconcile.report import Outcome, Report
+from opkit._core.reconcile.dropped_fields import counts_as_success
+from opkit._core.reconcile.report import Report
 from opkit._core.reconcile.triggers import Trigger
 from opkit._logging import get_logger
 from opkit._registry.plan.parts import Finalizer
@@ -49,7 +50,7 @@ class ChildrenCleanup:
         """Make an object's finalizer match its children. An API error does not fail the reconcile."""
         if report.is_skipped or is_deleting(raw):
             return
-        has_succeeded = report.outcome is Outcome.SUCCESS
+        has_succeeded = counts_as_success(report)
         with self._tools.cross_namespace_children(self._finalizer.handler, raw) as children:
             children.end_run(has_succeeded=has_succeeded)
             if self._filters.may_require(self._finalizer, raw):

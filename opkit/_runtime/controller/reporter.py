@@ -6,6 +6,7 @@ from opkit import _tracing
 from opkit._core.api.body import Raw
 from opkit._core.api.resource import TrackedResource
 from opkit._core.counters import ControllerCounters
+from opkit._core.reconcile.dropped_fields import counts_as_success
 from opkit._core.reconcile.report import Outcome, Report, Subject
 from opkit._core.reconcile.triggers import Trigger
 from opkit._logging import get_logger
@@ -84,9 +85,10 @@ class Reporter:
     def on_run(self, request: Request, report: Report, again: Request | None, now: float) -> None:
         """Count and report a finished run. `again` is the object's next request."""
         started = request.started
-        gave_up = report.outcome is Outcome.FAILURE and (again is None or not again.in_backoff)
+        needs_retry = report.outcome is Outcome.FAILURE and not counts_as_success(report)
+        gave_up = needs_retry and (again is None or not again.in_backoff)
         self._stats.count_run(report, started - request.due, now - started, gave_up=gave_up)
-        if report.outcome is Outcome.SUCCESS:
+        if counts_as_success(report):
             self.child_loops.note_success(request.key, started)
         _tracing.note_report(report)
         self._observer.on_run(request.key, self._name, request.attempt, request.triggers, report)

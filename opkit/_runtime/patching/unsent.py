@@ -210,6 +210,8 @@ class UnsentPatches:
             result = "is stored only in part" if progress.facts.own_writes else "is dropped"
             cause = "the API server rejects it" if isinstance(error, ApiError) else "it can't be sent"
             _warn(patch, f"{result}, because {cause}: %s", error)
+        if progress.drop is not None:
+            _warn(patch, "is stored only in part, because %s.", progress.drop)
         if _VERSION in newer:
             _warn(patch, "is dropped, because %s.", StalePatch.of_version().message)
         elif newer:

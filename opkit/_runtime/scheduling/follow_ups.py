@@ -10,7 +10,8 @@ from typing import NamedTuple
 
 from opkit._core.api.body import Raw, is_deleting, metadata
 from opkit._core.api.resource import Resource
-from opkit._core.reconcile.report import Outcome, Report
+from opkit._core.reconcile.dropped_fields import counts_as_success
+from opkit._core.reconcile.report import Report
 from opkit._core.reconcile.triggers import Trigger
 from opkit._logging import get_logger
 from opkit._runtime.cache.store import Change, ChangeType
@@ -122,7 +123,7 @@ class FollowUps:
         if not chain.has_deleted:  # an event does not say who has deleted its object
             chain.replacements += chain.deletions
         chain.deletions = 0
-        if report.outcome is not Outcome.SUCCESS or report.finalizing:
+        if not counts_as_success(report) or report.finalizing:
             return False  # the retry policy alone times the next run
         if chain.ends_with(run, request):
             self._chains.pop(uid, None)

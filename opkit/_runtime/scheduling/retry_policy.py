@@ -10,6 +10,7 @@ import random
 import types
 
 from opkit._core.api.body import Raw, metadata
+from opkit._core.reconcile.dropped_fields import counts_as_success
 from opkit._core.reconcile.missing_evidence import MissingEvidence
 from opkit._core.reconcile.report import Outcome, Report
 from opkit._core.reconcile.results import seconds
@@ -50,7 +51,7 @@ class RetryPolicy:
             return None
         if report.outcome is Outcome.THROTTLED:
             return _postponed(request, now + report.throttled_for)
-        if report.outcome is Outcome.SUCCESS:
+        if counts_as_success(report):
             return self._after_success(request, report, now, rng)
         if report.subject is not None:
             # Tie the failure to the generation that ran, so that a new generation resets the backoff.
@@ -66,7 +67,7 @@ class RetryPolicy:
         """Return the request for the retry of a delete handler call, or `None`."""
         if report.outcome is Outcome.THROTTLED:
             return _postponed(request, now + report.throttled_for)
-        if report.outcome is not Outcome.FAILURE:
+        if report.outcome is not Outcome.FAILURE or counts_as_success(report):
             return None
         if request.attempt > _DELETE_RETRIES and not _has_error(report, MissingEvidence):
             logger.warning("The delete handler failed and will not be retried: %s", report.why)
@@ -99,7 +100,7 @@ class RetryPolicy:
     def is_final(self, request: Request, report: Report, now: float) -> bool:
         """Return whether a reconcile's failure is permanent, or its last attempt."""
         # Finalizers are retried forever, or the object could never be deleted.
-        if report.finalizing or _has_error(report, NotSynced | OutcomeUnknown):
+        if report.finalizing or counts_as_success(report) or _has_error(report, NotSynced | OutcomeUnknown):
             return False
         if report.is_invalid or is_permanent(report.error):
             return True

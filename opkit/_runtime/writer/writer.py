@@ -28,6 +28,7 @@ from opkit._runtime.cache.store import EVERYONE, WrittenBy
 from opkit._runtime.observers.observer import Observer, Write
 from opkit._runtime.writer.field_managers import is_last_writer
 from opkit._runtime.writer.in_flight import InFlight
+from opkit._runtime.writer.kind_schemas import KindSchemas
 from opkit._runtime.writer.outages import Outages
 from opkit._runtime.writer.parse_errors import as_invalid
 from opkit._runtime.writer.unset_fields import UnsetFields, may_have_null
@@ -214,6 +215,7 @@ class _SharedState:
         self.counts = counts
         self.pruned_status_fields: set[tuple[object, ...]] = set()
         self.unset = UnsetFields(cluster)
+        self.schemas = KindSchemas(cluster)
         self.forbidden_lists = Outages()
         self.listeners: list[_Listener] = []
         self.skip_listeners: list[_SkipListener] = []
@@ -244,6 +246,11 @@ class Writer:
     def unset(self) -> UnsetFields:
         """Return what removes unset fields from manifests."""
         return self._shared.unset
+
+    @property
+    def schemas(self) -> KindSchemas:
+        """Return what finds the fields that the API server drops."""
+        return self._shared.schemas
 
     @property
     def forbidden_lists(self) -> Outages:

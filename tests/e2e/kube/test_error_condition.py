@@ -95,3 +95,22 @@ def test_pruned_condition_is_written_only_once(define, registry, running, caplog
         eventually(lambda: len(operator.watcher.calls) >= 4, 20)
     assert len(operator.watcher.writes) == 1
     assert sum("drops status.conditions" in record.getMessage() for record in caplog.records) == 1
+
+
+@pytest.mark.rule("7.40")
+@pytest.mark.parametrize("subresource", [True, False])
+def test_a_dropped_field_is_reported_without_a_retry(define, registry, running, subresource):
+    conditions = {"type": "array", "items": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+    things = define({"conditions": conditions}, subresource)
+
+    @opkit.reconcile(GROUP, "v1", things.plural, error_condition="Ready", retry=RETRY, registry=registry)
+    async def reconcile(patch, conditions):
+        patch.status.update(size=1, slot=0)
+        conditions.set("Ready", True, "Created")
+
+    things.create("a")
+    with running(registry) as operator:
+        eventually(lambda: ready(things), 20)
+        operator.quiet(1.5)
+    assert "drops status.slot" in ready(things)["message"] and things.get("a")["status"]["size"] == 1
+    assert len(operator.watcher.calls) == 1 and "'True'" not in str([write.body for write in operator.watcher.writes])

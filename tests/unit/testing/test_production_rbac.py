@@ -240,7 +240,7 @@ def test_the_ini_option_applies_to_tests_and_to_the_fault_search(pytester):
     result.stdout.fnmatch_lines(["*_ test_search _*", '*@opkit.rbac("services"*'])
 
 
-def test_a_status_that_the_class_lacks_gets_a_warning_and_no_403(event_injector, caplog):
+def test_a_status_that_the_class_lacks_is_dropped_and_gets_no_403(event_injector):
     registry = opkit.Registry()
 
     @opkit.resource("shops.v1.example.com", registry=registry)
@@ -254,5 +254,5 @@ def test_a_status_that_the_class_lacks_gets_a_warning_and_no_403(event_injector,
     op = event_injector(registry, production_rbac=True)
     op.add("shops", "books", spec={})
     op.settle()
-    assert [call.outcome for call in op.calls()] == ["success"]
-    assert "The API server drops status" in caplog.text
+    (call,) = op.calls()
+    assert "the API server drops status" in str(call.error)

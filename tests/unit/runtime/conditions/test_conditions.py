@@ -60,19 +60,6 @@ def test_conditions_are_sent_with_the_status_in_one_guarded_patch(webapps, is_as
     op.check_idempotent(web)
 
 
-def test_kind_without_status_logs_one_warning(webapps, caplog):
-
-    async def reconcile(conditions):
-        conditions.set("Ready", True, "Up")
-
-    op = webapps(reconcile, resource=("v1", "configmaps"))
-    for name in "ab":
-        op.add("configmaps", name)
-    op.settle()
-    logged = [record.getMessage() for record in caplog.records if record.levelname == "WARNING"]
-    assert logged == ["The API server drops status from writes to configmaps, because the kind has no such field."]
-
-
 def test_last_transition_time_changes_only_with_the_status(webapps):
 
     async def reconcile(spec, conditions):

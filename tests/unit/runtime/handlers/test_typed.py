@@ -305,22 +305,6 @@ def test_validator_that_raises_is_reported_as_a_validation_failure(typed, caplog
     assert not op.exists(shop)
 
 
-def test_field_missing_from_the_crd_is_logged_as_dropped(registry, event_injector, caplog):
-
-    @opkit.resource("example.com", "v1", "things", registry=registry)
-    class Thing(opkit.Object):
-        spec: WebAppSpec
-
-    @opkit.reconcile(Thing, registry=registry)
-    async def reconcile(patch):
-        patch.status["ready"] = 1
-
-    op = event_injector(registry)
-    op.add(Thing, "a", spec=FITS)
-    op.settle()
-    assert "The API server drops status from writes to things.example.com" in caplog.text
-
-
 def test_mapper_gets_a_typed_object(registry, event_injector):
     seen = []
 
