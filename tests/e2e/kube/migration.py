@@ -1,6 +1,7 @@
 """Run the manual's script that migrates stored objects."""
 
 import os
+import re
 import shutil
 import subprocess
 
@@ -9,11 +10,13 @@ from tests.support import ROOT
 
 
 def migrate_objects(site, group, *, after_read=":"):
-    """Migrate a group's shops to v1, and return the errors. The shell command `after_read` precedes each patch."""
+    """Migrate a group's shops to v1, and return the errors. The shell command `after_read` precedes each change."""
     if shutil.which("jq") is None:
         missing("jq is not installed")
     section = (ROOT / "docs/reference/manifests.md").read_text().partition("### Migrating stored objects")[2]
     script = section.partition("```sh\n")[2].partition("```")[0]
-    script = script.replace("example.com", group).replace("; do\n", f"; do\n{after_read}\n")
+    script = script.replace("example.com", group)
+    script = re.sub(r"while read .*; do\n", lambda loop: f"{loop[0]}{after_read}\n", script)
     environment = os.environ | {"KUBECONFIG": str(site.server.kubeconfig)}
-    return subprocess.run(["sh", "-c", script], env=environment, capture_output=True, text=True, timeout=120).stderr
+    done = subprocess.run(["sh", "-c", script], env=environment, capture_output=True, text=True, timeout=300)
+    return "".join(line for line in done.stderr.splitlines(keepends=True) if " is deprecated" not in line)

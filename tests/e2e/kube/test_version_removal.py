@@ -4,11 +4,13 @@ import contextlib
 import json
 import subprocess
 import sys
+from unittest import mock
 
 import pytest
 
 from opkit.testing._crds import permissive_crd
 from opkit.testing._kube import KubeServer
+from tests.e2e.requirements import controller_manager
 from tests.support import ROOT
 from tests.support.client import Api, eventually
 
@@ -74,7 +76,7 @@ class Shops:
 
 @pytest.fixture(scope="module")
 def site(kube_assets):
-    with KubeServer() as server:
+    with KubeServer(options=["--enable-aggregator-routing"]) as server:
         yield Site(server)
 
 
@@ -113,3 +115,66 @@ def test_migration_keeps_a_concurrent_write_and_the_fields_that_a_manager_owns_i
     assert {entry["apiVersion"] for entry in meta["managedFields"]} == {"concurrent.test/v1"}
     (entry,) = (entry for entry in meta["managedFields"] if entry["manager"] == "kubectl-label")
     assert entry["fieldsV1"]["f:metadata"]["f:labels"].keys() >= {"f:early", "f:late"}
+
+
+@contextlib.contextmanager
+def collecting_garbage(site, log):
+    command = controller_manager(site.server, "garbagecollector")
+    with log.open("w") as file, subprocess.Popen(command, stdout=file, stderr=file) as collector:
+        try:
+            yield
+        finally:
+            collector.kill()
+
+
+def test_migration_lets_the_garbage_collector_delete_each_child(site, tmp_path):
+    def create(api_version, kind, name, namespace, *references, verb=("create",)):
+        meta = {"name": name, "namespace": namespace, "ownerReferences": references}
+        body = {"apiVersion": api_version, "kind": kind, "metadata": meta}
+        site.kubectl(*verb, "--field-manager=operator", "--validate=false", "-f", "-", text=json.dumps(body))
+        return f"{kind}.{api_version.rpartition('/')[0]}".rstrip("."), name, "-n", namespace or "default"
+
+    def metadata(child):
+        meta = json.loads(site.kubectl("get", *child, "-o", "json", "--show-managed-fields"))["metadata"]
+        return meta | {"managedFields": [entry | {"time": None} for entry in meta["managedFields"]]}
+
+    def exists(child):
+        return bool(site.kubectl("get", *child, "--ignore-not-found"))
+
+    shops = Shops(site, "owners.test", "Cluster")
+    shops.define("v1alpha1", "v1")
+    site.kubectl("create", "namespace", "other")
+    for name in ("deleted", "kept"):
+        shops.apply("v1alpha1", name, {})
+    deleted, kept = (
+        {"apiVersion": "owners.test/v1alpha1", "kind": "Shop", "name": meta["name"], "uid": meta["uid"]}
+        for meta in (shop["metadata"] for shop in shops.stored())
+    )
+    deleted |= {"controller": True, "blockOwnerDeletion": True}
+    stall, late = ({**kept, "kind": "Stall", "name": "a stall", "uid": uid} for uid in "01")
+    children = [
+        create("v1", "ConfigMap", "applied", "default", deleted, verb=("apply", "--server-side")),
+        create("v1", "Secret", "created", "other", deleted),
+        create("rbac.authorization.k8s.io/v1", "ClusterRole", "a role", None, deleted),
+        create("owners.test/v1", "Shop", "custom", None, deleted),
+    ]
+    shared = create("v1", "ConfigMap", "shared", "default", stall, kept)
+    before = [metadata(child) for child in children]
+
+    add_owner = json.dumps([{"op": "add", "path": "/metadata/ownerReferences/0", "value": late}])
+    interfere = f"""[ "$name" != shared ] || kubectl patch configmap shared --type json -p '{add_owner}'"""
+    assert "the object has been modified" in migrate_objects(site, shops.group, after_read=interfere)
+    shops.remove_old_version()
+    new = {"apiVersion": "owners.test/v1"}
+    for child, old in zip(children, before, strict=True):
+        assert metadata(child) == old | {"ownerReferences": [deleted | new], "resourceVersion": mock.ANY}
+
+    missed = create("v1", "ConfigMap", "missed", "default", deleted)
+    site.kubectl("delete", "shops.owners.test", "deleted")
+    # A collector that was already running would remember the old version for up to 30 s.
+    with collecting_garbage(site, tmp_path / "log"):
+        eventually(lambda: not any(map(exists, children)), 120)
+        assert exists(missed)
+        migrate_objects(site, shops.group)  # its second patch may find the child deleted
+        eventually(lambda: not exists(missed), 120)
+    assert metadata(shared)["ownerReferences"] == [late, stall, kept | new]
