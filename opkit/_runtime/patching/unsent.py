@@ -22,7 +22,7 @@ from opkit._runtime.patching.decisions import Progress, plan
 from opkit._runtime.patching.executor import PatchExecutor
 from opkit._runtime.patching.facts import UNSENDABLE, Facts, StalePatch, replaces_list, without_stale
 from opkit._runtime.writer.writer import Writer, version_of
-from opkit.errors import ApiError
+from opkit.errors import ApiError, NotFound
 
 logger = get_logger("opkit.objects")
 
@@ -227,7 +227,13 @@ class UnsentPatches:
 
 
 def _transient(progress: Progress) -> list[ApiError]:
-    return [error for error in progress.errors if isinstance(error, ApiError) and is_transient(error)]
+    errors = (error for error in progress.errors if isinstance(error, ApiError))
+    return [error for error in errors if is_transient(error) or _is_unserved(error)]
+
+
+def _is_unserved(error: ApiError) -> bool:
+    """Return whether the object's version is not served. The object still exists, and the version may return."""
+    return isinstance(error, NotFound) and not error.is_about_an_object
 
 
 def _warn(patch: UnsentPatch, message: str, detail: object) -> None:

@@ -1,5 +1,6 @@
 """Test that nothing counts as deleted when a CRD stops serving a version."""
 
+import asyncio
 import json
 
 import pytest
@@ -144,6 +145,23 @@ def test_a_protected_object_is_not_released(start, registry, withdraw, restarts)
     op.delete(login)
     op.advance(600)
     assert op.exists(login)
+
+
+def test_the_patch_of_an_interrupted_run_is_kept(start, registry):
+    volumes = []
+
+    @opkit.reconcile(OLD, registry=registry)
+    async def reconcile(status, patch):
+        if "volume" not in status:
+            volumes.append(f"volume-{len(volumes)}")
+            patch.status["volume"] = volumes[-1]
+            await asyncio.sleep(10)
+
+    op = start()
+    serve(op, "v1")
+    serve(op, "v1beta1", "v1")
+    op.advance(600)
+    assert [op.get(NEW, "orders").status["volume"]] == volumes
 
 
 def test_other_kinds_are_still_pruned(start, registry):
