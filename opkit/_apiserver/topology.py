@@ -38,7 +38,8 @@ def of(
         if found is not None:
             claims[selector] = found
     disabled = disabled_kinds(store)
-    reasons = unresolved([one for one in selectors if one not in claims], served, disabled=disabled)
+    omitted = [one for one in dict.fromkeys([*selectors, *claims]) if claims.get(one) not in served]
+    reasons = unresolved(omitted, served, disabled=disabled)
     errors = {one: lookup_error(one, served, disabled=disabled) for one in answered.values() if one not in claims}
     if clusterwide or not patterns:
         return Topology.of(claims, {None}, reasons, answered, errors)

@@ -460,7 +460,7 @@ class Discovery:
         failed, disabled = self._failing_groups(), self._disabled.values()
         missing = (one for one in answered.values() if one not in claims)
         errors = {one: lookup_error(one, self._candidates(one), failed & {one.group}, disabled) for one in missing}
-        reasons = self._unresolved(named - claims.keys())
+        reasons = self._unresolved(one for one in named.union(claims) if claims.get(one) not in self._candidates(one))
         return Topology.of(claims, namespaces, reasons, answered, errors, complete_patterns)
 
     def _unresolved(self, selectors: Iterable[ResourceSelector]) -> dict[ResourceSelector, str]:

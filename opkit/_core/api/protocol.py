@@ -127,7 +127,11 @@ class Topology:
     claims: Mapping[ResourceSelector, Resource] = dataclasses.field(default_factory=dict)
     """The API resource that each resource name in the handlers' decorators resolves to."""
     unresolved: Mapping[ResourceSelector, str] = dataclasses.field(default_factory=dict)
-    """The resource names that can't be watched although their objects may exist, each with the reason."""
+    """
+    The resource names that can't be watched although their objects may exist, each with the reason.
+
+    One that has been watched before also keeps its claim.
+    """
     answered: frozenset[object] = frozenset()
     """The keys of the `Lookups` that are reflected here."""
     lookup_errors: Mapping[ResourceSelector, ApiError] = dataclasses.field(default_factory=dict)

@@ -164,6 +164,11 @@ class Reflector:
         """Return whether the cache holds a complete list, and no later list has failed."""
         return self._listed and not self._has_list_failed
 
+    @property
+    def is_unserved(self) -> bool:
+        """Return whether the last request has failed because the server does not serve the resource."""
+        return self._reported == 404
+
     def is_watching(self) -> bool:
         """Return whether the cache is complete and receives changes, as far as the reflector can tell."""
         return not (self._is_broken or self._is_list_incomplete)
@@ -347,7 +352,7 @@ class Reflector:
             watches=self._watches,
             shards=self._shards,
             is_denied=self._reported in (401, 403),
-            is_unserved=self._reported == 404,
+            is_unserved=self.is_unserved,
             is_dynamic=self.is_dynamic,
         )
 

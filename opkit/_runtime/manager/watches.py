@@ -91,6 +91,7 @@ class Watches:
         """
         The cancelled tasks of poll handlers, for resources that were removed from the cluster, that have not ended yet.
         """
+        self._unresolved: set[ResourceSelector] = set()
         self._known = False
         self._reported = False
         self._announced = False
@@ -200,6 +201,7 @@ class Watches:
         self._groups = groups
         # Stop the old watches first, so that their last batches can't follow those of their replacements.
         await self._end(removed, {_versionless_key(watch_key) for watch_key in added})
+        self._resume_served(topology)
         for watch_key in added:
             self._start(watch_key, self._served[watch_key[0]])
         watched = frozenset(resource_key for resource_key, _ in groups if resource_key in named)
@@ -209,6 +211,13 @@ class Watches:
         self._adjust_polls(named if self._mode.has_watches else {})
         self._dynamic.settle(topology)
         self.caches.invalidate()  # unused caches are gone
+
+    def _resume_served(self, topology: Topology) -> None:
+        """End the backoff of the watches whose version may be served again."""
+        before, self._unresolved = self._unresolved, set(topology.unresolved)
+        for stream in self.streams() if before - self._unresolved else ():
+            if stream.is_unserved:
+                stream.relist()
 
     def _serve(self, resource_key: ResourceKey, resource: Resource, *, is_dynamic: bool) -> None:
         """Create the `ServedResource` of a new resource, or update it if its API version or CRD has changed."""

@@ -131,12 +131,12 @@ def test_resource_is_kept_until_its_crd_is_deleted(follow):
         assert (await next_one()).resources == {WEBS}
         server.found["example.com"], server.definitions = [], {"webs.example.com": DISABLED}
         server.change()
-        waiting = asyncio.ensure_future(next_one())
-        await asyncio.sleep(0.02)
-        assert not waiting.done()
+        server.list_crds(DISABLED)
+        assert (await next_one()).resources == {WEBS}
         server.definitions = {}
+        server.list_crds()
         server.change()
-        assert (await waiting).resources == frozenset()
+        assert (await next_one()).resources == frozenset()
 
     follow(scenario)
 

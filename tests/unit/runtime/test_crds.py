@@ -767,7 +767,7 @@ def test_withdrawing_one_pinned_version_does_not_affect_the_other(two_versions):
     op.settle()
     assert rows == [("second", "v2", 2)]
     offer(op, version("v1", storage=True), version("v2"))
-    op.advance(120)
+    op.settle()
     assert rows[1:] == [("first", "v1", 2)]
 
 

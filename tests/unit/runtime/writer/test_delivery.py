@@ -2,6 +2,7 @@
 
 import functools
 from collections.abc import Iterator
+from unittest import mock
 
 import pytest
 
@@ -26,6 +27,7 @@ class Writer:
         self.answers = {where: iter(answer) if type(answer) is list else answer for where, answer in answers.items()}
         self.sent = []
         self.pruned_status_fields = set()
+        self.schemas = mock.Mock(dropped=mock.AsyncMock(return_value=[]))
 
     def newest(self, resource, raw):
         return raw
@@ -127,7 +129,7 @@ def test_dropped_status_is_resent_to_the_subresource(deliver):
     assert sent[1:] == [("status", TAKEN)] and raised is None
 
 
-def test_fields_missing_from_the_crd_are_not_a_failure(deliver):
+def test_a_404_of_the_subresource_is_no_failure_after_an_accepted_write(deliver):
     assert deliver(WITHOUT, {"status": {"n": 1}}, object={"status": {}}, status=GONE)[1] is None
 
 
