@@ -120,11 +120,12 @@ def _installation(plan: Plan, handlers: tuple[str, ...], given: dict[Option, Any
     if has_only_webhooks and mode not in (None, LeaderElectionMode.NONE):
         click.echo("leader election is omitted, because all replicas serve the webhooks", err=True)
         mode = None
+    is_election_default = mode is None and not has_only_webhooks
     values: dict[Option, Any] = given | {
         table.NAME: name,
         table.OPERATOR_NAMESPACE: given[table.OPERATOR_NAMESPACE] or f"{name}-system",
         table.IMAGE: given.get(table.IMAGE) or f"{name}:latest",
-        table.LEADER_ELECTION: mode,
+        table.LEADER_ELECTION: LeaderElectionMode.SINGLE.value if is_election_default else mode,
         table.METRICS_TOKEN: given[table.METRICS_TOKEN] or None,
         table.WEBHOOK_CERTS: Certificates(given[table.WEBHOOK_CERTS]) if plan.has_webhooks else None,
     }
@@ -148,7 +149,7 @@ def _installation(plan: Plan, handlers: tuple[str, ...], given: dict[Option, Any
         is_named=bool(given[table.NAME]),
         is_namespace_named=bool(given[table.OPERATOR_NAMESPACE]),
         has_only_webhooks=has_only_webhooks,
-        is_election_named=mode is not None,
+        is_election_default=is_election_default,
     )
     return _with_replicas(installation.with_options(values), replicas)
 
@@ -174,9 +175,10 @@ def _election_mode(mode: str | None, lease: str | None) -> str | None:
 def _with_replicas(installation: Installation, replicas: int | None) -> Installation:
     if installation.allows_several_pods or replicas in (None, 1):
         return dataclasses.replace(installation, replica_count=replicas)
-    if is_from_project("replicas") and installation.is_election_named and not is_from_project("mode"):
+    if is_from_project("replicas") and not installation.is_elected and not is_from_project("mode"):
         return installation  # the command line has switched off leader election
-    raise click.UsageError(f"{replicas} replicas would each reconcile every object; add --leader-election single")
+    cause = "need an explicit leader election mode" if installation.is_elected else "would each reconcile every object"
+    raise click.UsageError(f"{replicas} replicas {cause}; add --leader-election single")
 
 
 def opkit_source_option(function: Callable[..., Any]) -> Callable[..., Any]:

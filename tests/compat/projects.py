@@ -85,7 +85,11 @@ def check_upgrade(before, after):
         assert new.get("roleRef") == old.get("roleRef"), key
         if old["kind"] == "Deployment":
             assert new["spec"]["selector"] == old["spec"]["selector"], key
-            assert election(new) == election(old), key
+            if election(old)[1]:
+                assert election(new) == election(old), key
+            else:  # the default election, which must not start beside the old pod
+                assert election(new) == (1, ["--leader-election=single", f"--lease={old['metadata']['name']}"]), key
+                assert new["spec"]["strategy"]["type"] == "Recreate", key
             assert installation(old) in (None, installation(new)), key
         if old["kind"] == "CustomResourceDefinition":
             assert new["spec"] == old["spec"], key

@@ -12,7 +12,7 @@ from opkit._cli.writing.generation import Generation, WriteOptions
 from opkit._generate.crds import crd_sizes
 from opkit._generate.helm.chart import CRDS, Chart, read_crd
 from opkit._generate.image.image_notes import missing_extra_notes
-from opkit._generate.manifests import folder, network_policy, replica_notes, user_roles, webhook_changes, webhooks
+from opkit._generate.manifests import folder, network_policy, user_roles, webhook_changes, webhooks
 from opkit._generate.manifests.manifests import KUSTOMIZATION
 from opkit._generate.upgrades import old_installation, option_changes, retention
 
@@ -75,8 +75,6 @@ def _write(chart: Chart) -> None:
         return
     if chart.previous_defaults is not None:
         write_lines(option_changes.dropped(chart.previous_defaults, chart.defaults))
-    fix = "set leaderElection.mode to single in values.yaml" if chart.has_users_values else replica_notes.SET_OPTION
-    write_lines(replica_notes.without_lease(chart.defaults, fix))
     write_lines(filter(None, [reminder]))
 
 

@@ -29,10 +29,8 @@ def print_manifests(generation: Generation, form: str) -> None:
     if part is Part.ALL:
         write_lines(missing_extra_notes(generation.plan, generation.source, generation.installation))
     if part.includes(Part.OPERATOR):
-        notes = [*replica_notes.without_lease(generation.installation)]
-        notes += replica_notes.without_budget(generation.installation)
         # As comments, because a script may mix this stream with the manifests.
-        write_lines(f"# {note}" for note in notes)
+        write_lines(f"# {note}" for note in replica_notes.without_budget(generation.installation))
     if part.includes(Part.CRD):
         write_lines(f"# {note}" for note in crd_sizes.server_side_notes(manifests.definitions, "-f -"))
     write_lines(f"# {note}" for note in _access_notes(generation))
@@ -116,8 +114,6 @@ def _deployment_notes(
 ) -> Iterator[str]:
     """Yield the notes on applying `files` in place of the manifests in `target`."""
     installation = generation.installation
-    if changed and generation.part.includes(Part.OPERATOR):
-        yield from replica_notes.without_lease(installation)
     had_budget = DISRUPTION_BUDGET in (folder.read(target / KUSTOMIZATION) or "")
     if DISRUPTION_BUDGET in changed or (had_budget and KUSTOMIZATION in changed):
         yield from replica_notes.without_budget(installation, target / DISRUPTION_BUDGET)

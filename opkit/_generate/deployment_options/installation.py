@@ -41,8 +41,8 @@ class Installation:
     served: tuple[str, ...] = ()
     """The names or patterns of the watched namespaces; empty for all."""
     election: LeaderElectionMode = LeaderElectionMode.NONE
-    is_election_named: bool = False
-    """Whether the user chose the leader election mode."""
+    is_election_default: bool = False
+    """Whether the user has not asked for the leader election, so that an installed pod may not take part in it."""
     replica_count: int | None = None
     """The number of pods that the user chose."""
     disruption_budget: bool | None = None
@@ -158,13 +158,13 @@ class Installation:
 
     @property
     def replicas(self) -> int:
-        """Return the number of pods: by default two, unless both would reconcile every object."""
+        """Return the number of pods: by default two if they can run at once, and otherwise one."""
         return self.replica_count or (2 if self.allows_several_pods else 1)
 
     @property
     def allows_several_pods(self) -> bool:
         """Return whether several pods can run at once without reconciling the same object."""
-        return self.is_elected or self.has_only_webhooks
+        return (self.is_elected and not self.is_election_default) or self.has_only_webhooks
 
     @property
     def is_in_kube_system(self) -> bool:

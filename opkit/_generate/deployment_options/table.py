@@ -124,15 +124,17 @@ ALL_NAMESPACES = Option(
     parameter="clusterwide",
     affects_rbac=True,
 )
+_MODE_HELP = "The leader election mode: none, single (one leader) or sharded (the objects are divided among replicas)."
 LEADER_ELECTION = Option(
     "leader-election",
     str,
-    "The leader election mode: none, single (one leader) or sharded (the objects are divided among replicas).",
+    f"{_MODE_HELP}  [default: single, with one replica]",
     parameter="mode",
     click_arguments={"type": click.Choice(_MODES)},
     field="election",
     affects_rbac=True,
     setting="leader_election.mode",
+    run_help=_MODE_HELP,
     is_argument=True,
     needs_election=True,
     helm=HelmValue(
@@ -203,7 +205,7 @@ IMAGE = Option(
 REPLICAS = Option(
     "replicas",
     int,
-    "The number of Pods. The default is two with leader election or only webhooks, and otherwise one.",
+    "The number of Pods. The default is two with --leader-election or only webhooks, and otherwise one.",
     click_arguments={"type": click.IntRange(min=1), "metavar": "N"},
     field="replica_count",
     helm=HelmValue(

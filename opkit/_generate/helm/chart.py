@@ -55,7 +55,6 @@ class Chart:
         self._installation = installation
         own = {name: _read_map(target / name) for name in (_METADATA, _VALUES) if self._is_users(name)}
         self._values = own.get(_VALUES)
-        self.has_users_values = self._values is not None
         dependencies = list(_dependencies(own.get(_METADATA, {})))
         self._omitted = [section for section in _OPTIONAL if section in dependencies or self._is_taken(section)]
         self._unused = [option for option in OPTIONS if option.helm and option.helm.section in self._omitted]

@@ -80,10 +80,12 @@ def _connect_sources(policy: Raw) -> None:
 def _connect_deployment(spec: Raw) -> None:
     spec["replicas"] = Code("replicas: {{ int $.Values.replicaCount }}")
     if spec["strategy"]["type"] != "Recreate":
-        changes_election = f'(include "{CHART}.changesElection" $)'
+        # `helm template` can't look up the installed pods, so the default election relies on a value.
+        is_requested = "(and $.Values.leaderElection.recreate (le (int $.Values.replicaCount) 1))"
+        must_recreate = f'(or {is_requested} (include "{CHART}.changesElection" $))'
         spec["strategy"] = {
-            "recreate": Block(f"if {changes_election}", {"type": "Recreate"}),
-            "roll": Block(f"if not {changes_election}", spec["strategy"]),
+            "recreate": Block(f"if {must_recreate}", {"type": "Recreate"}),
+            "roll": Block(f"if not {must_recreate}", spec["strategy"]),
         }
     metadata = spec["template"]["metadata"]
     metadata["labels"] = {

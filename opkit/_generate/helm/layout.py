@@ -24,6 +24,13 @@ _NAMED = {"type": "array", "items": {**_OBJECT, "required": ["name"]}}
 _STRINGS = {**_OBJECT, "additionalProperties": _STRING}
 _LABELS = {**_STRINGS, "propertyNames": {"not": {"enum": _OWN_LABELS}}}
 
+RECREATE = HelmValue(
+    "leaderElection.recreate",
+    BOOLEAN,
+    False,
+    "With one replica, stop the old pod before the new one starts, in case it has no leader election.",
+)
+
 _PARAGRAPHS: list[list[HelmValue | None]] = [
     [table.REPLICAS.helm],
     [
@@ -56,7 +63,7 @@ _PARAGRAPHS: list[list[HelmValue | None]] = [
         ),
     ],
     [table.WATCH_NAMESPACE.helm],
-    [table.LEADER_ELECTION.helm],
+    [table.LEADER_ELECTION.helm, RECREATE],
     [table.DISRUPTION_BUDGET.helm],
     [
         HelmValue(

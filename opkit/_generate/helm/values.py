@@ -13,7 +13,7 @@ from opkit._core.config.settings import LeaderElectionMode
 from opkit._generate.deployment_options.installation import Installation
 from opkit._generate.deployment_options.record import BOOLEAN, HelmValue
 from opkit._generate.deployment_options.table import OPTIONS
-from opkit._generate.helm.layout import closed_object, paragraphs
+from opkit._generate.helm.layout import RECREATE, closed_object, paragraphs
 from opkit._generate.manifests.serialization import as_yaml
 from opkit._generate.manifests.workload import deployment
 
@@ -38,6 +38,7 @@ def from_options(installation: Installation) -> Raw:
         "image.repository": repository,
         # Not in image.digest, which would keep the old image when a user sets another tag.
         "image.tag": f"{tag}@{digest}" if digest else tag,
+        RECREATE.path: installation.is_election_default,
     }
     for option in OPTIONS:
         if option.helm is not None:
@@ -75,7 +76,13 @@ def applied_to(installation: Installation, values: Raw) -> Installation:
         election = LeaderElectionMode(values["leaderElection"]["mode"])
         image = f"{values['image']['repository']}:{values['image']['tag']}".replace(":@", "@").removesuffix(":")
         others = {option: _at(values, option.helm.path) for option in OPTIONS if option.helm and option.when_dropped}
-        return dataclasses.replace(installation.with_options(others), image=image, served=served, election=election)
+        return dataclasses.replace(
+            installation.with_options(others),
+            image=image,
+            served=served,
+            election=election,
+            is_election_default=bool(_at(values, RECREATE.path)),
+        )
     return installation
 
 
@@ -85,6 +92,9 @@ def ignored_options(installation: Installation, values: Raw) -> Iterator[str]:
     plain = Installation(name=name, namespace="", image=f"{name}:latest", handlers=())
     default_replicas = dataclasses.replace(installation, replica_count=None).replicas
     defaults = from_options(plain) | {"replicaCount": default_replicas}
+    # Any election in the user's values satisfies the default one.
+    if installation.is_election_default and _at(values, "leaderElection.mode") != LeaderElectionMode.NONE:
+        installation = dataclasses.replace(installation, election=LeaderElectionMode.NONE, is_election_default=False)
     for path, wanted in from_options(installation).items():
         if wanted not in (defaults[path], _at(values, path)):
             yield f"{path}: {json.dumps(wanted)}"

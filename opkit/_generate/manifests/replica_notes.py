@@ -1,20 +1,9 @@
-"""Describe what an eviction can do to a Deployment without a Lease or without a PodDisruptionBudget."""
+"""Describe what an eviction can do to a Deployment without a PodDisruptionBudget."""
 
 from collections.abc import Iterator
 from pathlib import Path
 
 from opkit._generate.deployment_options.installation import Installation
-
-SET_OPTION = 'pass --leader-election single, or set leader-election = "single" in [tool.opkit] of pyproject.toml'
-
-
-def without_lease(installation: Installation, fix: str = f"{SET_OPTION}, and stop the old Pod first") -> Iterator[str]:
-    """Yield a line if the operator has no leader election, and the user has not chosen that."""
-    if not installation.allows_several_pods and not installation.is_election_named:
-        yield (
-            "without leader election, an eviction or a node drain starts a new Pod while the old one still runs, so "
-            f"both can reconcile the same object; {fix}; to accept the risk, pass --leader-election none"
-        )
 
 
 def without_budget(installation: Installation, file: Path | None = None) -> Iterator[str]:

@@ -84,7 +84,7 @@ def disruption_budget(installation: Installation) -> Raw | None:
 
 def deployment(installation: Installation) -> Raw:
     """Return the operator's Deployment."""
-    # Without leader election, the old pod must stop first, or both would reconcile every object.
+    # If the old pod may have no leader election, it must stop first, or both would reconcile every object.
     strategy: Raw = {"type": "Recreate"}
     if installation.allows_several_pods:
         strategy = {"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 1, "maxUnavailable": 0}}
@@ -112,6 +112,8 @@ def _pod(installation: Installation) -> Raw:
         volumes.append({"name": "metrics-token", "secret": secret})
     if installation.webhook_certs is Certificates.CERT_MANAGER:
         volumes.append({"name": "webhook-tls", "secret": {"secretName": installation.webhook_tls_secret}})
+    # Also with the default election, whose number of replicas a chart's values can raise.
+    is_spread = installation.is_elected or installation.has_only_webhooks
     return {
         "serviceAccountName": installation.account_name,
         "terminationGracePeriodSeconds": int(ShutdownSettings.grace) + _EXIT_TIME,
@@ -119,7 +121,7 @@ def _pod(installation: Installation) -> Raw:
         "securityContext": {"runAsNonRoot": True, "seccompProfile": {"type": "RuntimeDefault"}},
         "containers": [_container(installation)],
         "volumes": volumes,
-        **({"affinity": _on_different_nodes(installation)} if installation.allows_several_pods else {}),
+        **({"affinity": _on_different_nodes(installation)} if is_spread else {}),
     }
 
 

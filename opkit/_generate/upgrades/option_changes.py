@@ -30,6 +30,7 @@ def read_installation(folder: Path, current: Installation) -> Installation | Non
             name=deployment["metadata"]["name"],
             namespace=deployment["metadata"]["namespace"],
             image=container["image"],
+            is_election_default=deployment["spec"].get("strategy", {}).get("type") == "Recreate",
         )
     return None
 
@@ -45,8 +46,8 @@ def dropped(before: Installation, after: Installation) -> Iterator[str]:
     changes = {}
     if before.served and not after.served:
         changes[f"--watch-namespace {','.join(before.served)}"] = "watches all namespaces, with a ClusterRole"
-    if before.is_elected and not after.is_elected and not after.is_election_named:
-        changes[f"--leader-election {before.election.word}"] = "has no leader election"
+    if before.is_elected and not before.is_election_default and after.is_election_default:
+        changes[f"--leader-election {before.election.word}"] = "has one replica, which stops before an update"
     if not after.is_namespace_named and before.namespace != after.namespace:
         changes[f"--operator-namespace {before.namespace}"] = f"runs in {after.namespace}"
     if after.has_default_image and not before.has_default_image:
@@ -68,7 +69,8 @@ def _is_on(installation: Installation, option: Option) -> bool:
 def changed_election(before: Installation, after: Installation) -> Iterator[str]:
     """Yield the steps that keep a rolling update from running the old and the new leader together."""
     is_same_deployment = (before.name, before.namespace) == (after.name, after.namespace)  # a move has its own note
-    if is_same_deployment and after.is_elected and _election(before) != _election(after):
+    is_rolling = after.is_elected and after.allows_several_pods
+    if is_same_deployment and is_rolling and _election(before) != _election(after):
         yield (
             "leader election has changed, so an old Pod would keep working beside the new leader; if the operator is "
             f"installed, run this first: kubectl scale deployment/{before.name} --replicas 0 -n {before.namespace} && "

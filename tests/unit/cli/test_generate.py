@@ -49,16 +49,16 @@ def files(folder):
     return sorted(path for path in found if "__pycache__" not in path)
 
 
-ACCESS = ["ServiceAccount", "ClusterRole", "ClusterRoleBinding"]
+ACCESS = ["ServiceAccount", "ClusterRole", "ClusterRoleBinding", "Role", "RoleBinding"]
 
 
 @pytest.mark.parametrize(
     ("part", "expected"),
     [
         ("rbac", ["Namespace", *ACCESS]),
-        ("operator", ["Namespace", "Deployment"]),
+        ("operator", ["Namespace", "Lease", "Deployment"]),
         ("monitoring", ["Namespace", "Service", "ServiceMonitor", "PrometheusRule"]),
-        ("all", ["Namespace", *ACCESS, "Deployment"]),
+        ("all", ["Namespace", *ACCESS, "Lease", "Deployment"]),
     ],
 )
 @pytest.mark.full(keep=2)
@@ -84,7 +84,7 @@ def test_objects_are_printed_in_apply_order(generate, part, expected):
 @pytest.mark.full(keep=2)
 def test_shared_namespace_is_not_generated(generate, options):
     """It belongs to others, and the Pod Security labels would reject other pods."""
-    assert kinds(generate("operator", *options).stdout) == ["Deployment"]
+    assert kinds(generate("operator", *options).stdout) == ["Lease", "Deployment"]
 
 
 @pytest.mark.parametrize("part", ["all", "operator", "rbac", "monitoring"])
@@ -165,7 +165,8 @@ class TestScope:
         (folder / path).write_bytes(content)
         result = generate("rbac", "-n", "a")
         primary = {"webapps", "webapps/status", "webapps/finalizers"}
-        assert (granted(result), result.stderr) == ({None: primary, "a": {"configmaps"}, "default": {"events"}}, "")
+        expected = {None: primary, "a": {"configmaps"}, "default": {"events"}, "webapp-operator-system": {"leases"}}
+        assert (granted(result), result.stderr) == (expected, "")
         assert "apply their CRDs separately: webapps.example.com" in generate("crd").stdout
 
     def test_a_crd_file_in_another_encoding_is_rejected(self, generate, folder):
@@ -197,7 +198,8 @@ class TestScope:
     def test_an_invalid_crd_file_is_reported(self, generate, folder, text):
         (folder / "crd.yaml").write_text(text)
         result = generate("rbac", "-n", "a")
-        assert result.stderr.startswith(f"Ignoring a CRD: {folder / 'crd.yaml'}:") and set(granted(result)) == {"a"}
+        assert result.stderr.startswith(f"Ignoring a CRD: {folder / 'crd.yaml'}:")
+        assert set(granted(result)) == {"a", "webapp-operator-system"}
 
 
 def test_resource_without_a_class_is_named_instead_of_generated(generate):

@@ -20,9 +20,9 @@ def generate(write, opkit_command):
 
 
 def other_notes(result):
-    """Return the notes, except those that every change of a chart without leader election gets."""
+    """Return the notes, except the one that every change of a chart gets."""
     lines = result.stderr.splitlines(keepends=True)
-    return "".join(line for line in lines if not line.startswith(("without leader election", "the chart has changed")))
+    return "".join(line for line in lines if not line.startswith("the chart has changed"))
 
 
 def contents(folder):
@@ -241,7 +241,6 @@ def test_edited_values_decide_what_is_reported(generate, folder):
     values.write_text(values.read_text().replace('digest: ""', "digest: sha256:0a"))
     stderr = generate("--name", "other").stderr
     assert "as before" not in stderr
-    assert "without leader election" not in stderr
     assert "keeps the same image whatever image.tag says" in stderr
 
 

@@ -25,6 +25,7 @@ def web(body): ...
 """
 
 CRDS = {"customresourcedefinitions": ["list", "watch"], "namespaces": ["list", "watch"]}
+LEASES = {"leases": ["create", "get", "list", "update", "watch"]}
 SHOPS = {"shops": ["list", "patch", "watch"], "shops/status": ["patch"], "shops/finalizers": ["update"]}
 
 
@@ -54,7 +55,10 @@ def deployment(result):
 def test_a_file_with_only_kopf_handlers(generate):
     result = generate(KOPF)
     everywhere = {"customresourcedefinitions": ["get", "list", "watch"], "events": ["create"]}
-    assert roles(result) == {None: {**everywhere, **SHOPS, "secrets": ["list", "watch"]}}
+    assert roles(result) == {
+        None: {**everywhere, **SHOPS, "secrets": ["list", "watch"]},
+        "shop-operator-system": LEASES,
+    }
     assert deployment(result)["metadata"]["name"] == "shop-operator"
     assert "apply their CRDs separately: shops.example.com" in result.stdout
     assert "clients with `pytest --opkit-rbac FILE` and pass --observed FILE" in result.stderr
@@ -62,13 +66,14 @@ def test_a_file_with_only_kopf_handlers(generate):
 
 def test_with_namespaces_kopf_still_watches_crds_and_namespaces(generate):
     result = generate(KOPF, "-n", "a")
-    assert roles(result) == {None: CRDS, "a": {**SHOPS, "secrets": ["list", "watch"], "events": ["create"]}}
+    watched = {**SHOPS, "secrets": ["list", "watch"], "events": ["create"]}
+    assert roles(result) == {None: CRDS, "a": watched, "shop-operator-system": LEASES}
     assert "retries a 403 for about a minute" in result.stderr
 
 
 def test_events_of_cluster_scoped_objects_are_allowed_in_the_operators_namespace(generate):
     found = roles(generate("import kopf\nkopf.on.event('nodes')(lambda **_: None)", "-n", "a"))
-    assert found["node-operator-system"] == {"events": ["create"]} and "patch" in found[None]["nodes"]
+    assert found["node-operator-system"] == {"events": ["create"], **LEASES} and "patch" in found[None]["nodes"]
 
 
 def test_a_mixed_file_keeps_its_name_and_its_rules(generate):

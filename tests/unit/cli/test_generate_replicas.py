@@ -3,10 +3,9 @@
 import pytest
 import yaml
 
-from tests.unit.cli.test_generate import HANDLERS, kinds
+from tests.unit.cli.test_generate import HANDLERS, granted, kinds
 from tests.unit.cli.test_project_options import arguments, deployment
 
-RISK = "without leader election, an eviction"
 NO_BUDGET = "without a PodDisruptionBudget"
 
 
@@ -29,25 +28,51 @@ def test_a_new_project_keeps_its_lease_without_options(opkit_command, folder, mo
     assert opkit_command("generate", "--out", "config").output == ""
 
 
-@pytest.mark.full(keep=2)
-@pytest.mark.parametrize("words", ["", "operator", "--out config", "helm --out chart"])
-def test_an_operator_without_a_lease_gets_the_risk_and_the_fix(generate, words):
-    stderr = generate(words).stderr
-    assert RISK in stderr
-    assert 'leader-election = "single" in [tool.opkit]' in stderr
+def test_the_default_election_never_runs_beside_a_pod_without_a_lease(generate):
+    result = generate()
+    spec = deployment(result)["spec"]
+    assert (spec["replicas"], spec["strategy"]) == (1, {"type": "Recreate"})
+    assert {"--leader-election=single", "--lease=webapp-operator"} <= set(arguments(result))
+    assert "Lease" in kinds(result.stdout)
+    assert granted(result)["webapp-operator-system"] == {"leases"}
+    assert result.stderr == ""
 
 
-@pytest.mark.parametrize("words", ["rbac", "--leader-election none", "--lease a", "--check", "dockerfile"])
-@pytest.mark.full(keep=2)
-def test_the_risk_is_not_reported_where_it_does_not_apply(generate, words):
-    assert RISK not in generate(words).stderr
+def test_the_election_can_be_omitted(generate):
+    result = generate("--leader-election none")
+    assert deployment(result)["spec"]["strategy"] == {"type": "Recreate"}
+    assert "lease" not in result.output.lower()
+
+
+@pytest.mark.parametrize(
+    ("words", "expected"),
+    [
+        ("", (1, "single", True)),
+        ("--leader-election single", (2, "single", False)),
+        ("--leader-election none", (1, "none", False)),
+    ],
+)
+@pytest.mark.full(keep=1)
+def test_a_chart_has_the_same_election(generate, folder, words, expected):
+    generate(f"helm --out chart {words}")
+    values = yaml.safe_load((folder / "chart/values.yaml").read_text())
+    assert (values["replicaCount"], values["leaderElection"]["mode"], values["leaderElection"]["recreate"]) == expected
+
+
+@pytest.mark.parametrize("mode", ["none", "single", "sharded"])
+@pytest.mark.full(keep=1)
+def test_edited_values_are_asked_for_an_election_only_if_they_have_none(generate, folder, mode):
+    generate(f"helm --out chart --leader-election {mode} --replicas 1")
+    values = folder / "chart/values.yaml"
+    values.write_text(values.read_text() + "# edited\n")
+    stderr = generate("helm --out chart").stderr
+    assert ("leaderElection.recreate: true" in stderr, "leaderElection.mode" in stderr) == (mode == "none",) * 2
 
 
 def test_the_notes_can_be_mixed_with_the_printed_manifests(generate):
-    for words in ("", "--lease a"):
-        result = generate(words)
-        assert result.stderr
-        assert kinds(result.output) == kinds(result.stdout)
+    result = generate("--lease a")
+    assert result.stderr
+    assert kinds(result.output) == kinds(result.stdout)
 
 
 def test_one_replica_can_have_a_lease(generate):
@@ -57,7 +82,7 @@ def test_one_replica_can_have_a_lease(generate):
     assert {"Lease", "PodDisruptionBudget"} & set(kinds(result.stdout)) == {"Lease"}
 
 
-def test_several_replicas_need_a_lease(generate):
+def test_several_replicas_need_an_explicit_election(generate):
     result = generate("--replicas 2")
     assert result.exit_code == 2
     assert "add --leader-election single" in result.stderr
@@ -89,7 +114,9 @@ def test_the_budget_joins_the_other_manifests_only_on_request(generate, folder):
 @pytest.mark.parametrize(
     ("before", "after", "is_reported"),
     [
-        ("", "--leader-election single", True),
+        ("--leader-election none", "--leader-election single", True),
+        ("--leader-election none", "", False),
+        ("", "--leader-election single", False),
         ("--lease a", "--lease b", True),
         ("--lease a", "--lease a --lease-namespace b", True),
         ("--leader-election single", "--leader-election sharded", True),

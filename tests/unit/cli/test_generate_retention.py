@@ -12,7 +12,7 @@ from tests.unit.cli.test_generate import HANDLERS, TYPED
 CRD = "crds/shops.example.com.yaml"
 SECOND = '\n@opkit.resource("example.com", "v1", "carts")\nclass Cart(opkit.Object):\n    spec: Spec\n'
 NAMESPACE = "apiVersion: v1\nkind: Namespace\nmetadata:\n  name: shop-operator-system\n---\n"
-OPERATOR = {"ClusterRole", "ClusterRoleBinding", "Deployment", "ServiceAccount"}
+OPERATOR = {"ClusterRole", "ClusterRoleBinding", "Deployment", "Lease", "Role", "RoleBinding", "ServiceAccount"}
 NOT_PRUNED = {
     "argocd.argoproj.io/sync-options": "Prune=false,Delete=false",
     "kustomize.toolkit.fluxcd.io/prune": "disabled",

@@ -69,3 +69,40 @@ subjects:
 - kind: ServiceAccount
   name: shop-operator
   namespace: shop-operator-system
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: shop-operator
+  namespace: shop-operator-system
+  labels:
+    app.kubernetes.io/name: shop-operator
+    app.kubernetes.io/managed-by: opkit
+rules:
+- apiGroups:
+  - coordination.k8s.io
+  resources:
+  - leases
+  verbs:
+  - create
+  - get
+  - list
+  - update
+  - watch
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: shop-operator
+  namespace: shop-operator-system
+  labels:
+    app.kubernetes.io/name: shop-operator
+    app.kubernetes.io/managed-by: opkit
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: shop-operator
+subjects:
+- kind: ServiceAccount
+  name: shop-operator
+  namespace: shop-operator-system

@@ -1,4 +1,13 @@
 # Made by opkit generate: change the handlers or its options, and run it again.
+apiVersion: coordination.k8s.io/v1
+kind: Lease
+metadata:
+  name: webapp-operator
+  namespace: webapp-operator-system
+  labels:
+    app.kubernetes.io/name: webapp-operator
+    app.kubernetes.io/managed-by: opkit
+---
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -33,6 +42,8 @@ spec:
         - run
         - /app/handlers.py
         - "--all-namespaces"
+        - "--leader-election=single"
+        - "--lease=webapp-operator"
         - "--log-format=json"
         - "--liveness=http://*:8081/healthz"
         - "--metrics=*:8080"
@@ -46,8 +57,14 @@ spec:
           valueFrom:
             fieldRef:
               fieldPath: metadata.namespace
+        - name: POD_UID
+          valueFrom:
+            fieldRef:
+              fieldPath: metadata.uid
         - name: OPKIT_INSTALLATION
           value: webapp-operator.webapp-operator-system
+        - name: CONTAINER_NAME
+          value: operator
         ports:
         - name: health
           containerPort: 8081
@@ -90,3 +107,12 @@ spec:
       volumes:
       - name: tmp
         emptyDir: {}
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+          - weight: 100
+            podAffinityTerm:
+              topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels:
+                  app.kubernetes.io/name: webapp-operator

@@ -92,3 +92,40 @@ subjects:
 - kind: ServiceAccount
   name: webapp-operator
   namespace: webapp-operator-system
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: webapp-operator
+  namespace: webapp-operator-system
+  labels:
+    app.kubernetes.io/name: webapp-operator
+    app.kubernetes.io/managed-by: opkit
+rules:
+- apiGroups:
+  - coordination.k8s.io
+  resources:
+  - leases
+  verbs:
+  - create
+  - get
+  - list
+  - update
+  - watch
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: webapp-operator
+  namespace: webapp-operator-system
+  labels:
+    app.kubernetes.io/name: webapp-operator
+    app.kubernetes.io/managed-by: opkit
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: webapp-operator
+subjects:
+- kind: ServiceAccount
+  name: webapp-operator
+  namespace: webapp-operator-system
