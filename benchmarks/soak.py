@@ -144,7 +144,7 @@ class Handlers(Observer):
                     raise OSError("a sync handler fails")
                 patch.status["flipped"] = spec.get("n")
 
-        @opkit.finalizer(*things, registry=registry)
+        @opkit.finalizer(*things, name=f"{GROUP}/clean", registry=registry)
         async def clean(uid: str) -> None:
             with self._once(uid):
                 await self._misbehave()
@@ -449,7 +449,7 @@ async def soak(minutes: float, seed: int) -> Verdict:
     """Run one soak."""
     chance = random.Random(seed)
     handlers = Handlers(random.Random(seed))
-    settings = opkit.Settings()
+    settings = opkit.Settings(name="soak")
     settings.watch.reconnect_backoff = 0.2
     settings.parallel.limit = 8
     with KubeServer() as server:

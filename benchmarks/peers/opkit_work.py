@@ -8,6 +8,7 @@ import opkit
 
 @opkit.startup()
 def configure(settings: opkit.Settings) -> None:
+    settings.name = "widgets.example.com"
     settings.parallel.limit = int(os.environ["BENCHMARK_PARALLEL"])
 
 

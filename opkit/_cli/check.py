@@ -13,7 +13,7 @@ from opkit._cli.loading import load_offline
 from opkit._cli.output import echo
 from opkit._cli.project_options import project_value, with_project_defaults
 from opkit._core.api import namespace_patterns
-from opkit._generate.checks import never_called
+from opkit._generate.checks import name_notes, never_called
 from opkit._generate.crds.crd_validation import checked_plan
 from opkit._generate.image.image import BuildContext
 from opkit._registry.loader import LoadError
@@ -43,8 +43,9 @@ def check(paths: tuple[str, ...], modules: tuple[str, ...], crds: tuple[Path, ..
     Validate the handlers in PATHS (default: handlers.py) without a cluster.
 
     Print each resource with its controllers, handlers and options, or every problem with its file and line. The exit
-    status is 1 if there are problems, and 2 if a file does not exist. A handler that can never be called gets a note,
-    which does not change the status. The options' defaults come from [tool.opkit] in pyproject.toml.
+    status is 1 if there are problems, and 2 if a file does not exist. A handler that can never be called, or a missing
+    name that a real cluster needs, gets a note, which does not change the status. The options' defaults come from
+    [tool.opkit] in pyproject.toml.
 
     Example: opkit check handlers.py
     """
@@ -60,7 +61,7 @@ def check(paths: tuple[str, ...], modules: tuple[str, ...], crds: tuple[Path, ..
             if form == "json" and not error.is_usage and not debug:
                 return _print_problems([error.problem], form)
             raise
-    notes += [*never_called.notes(plan, kinds), *_namespace_notes(plan), *_kopf_notes(plan)]
+    notes += [*name_notes.notes(plan), *never_called.notes(plan, kinds), *_namespace_notes(plan), *_kopf_notes(plan)]
     if form == "json":
         echo(json.dumps({"plan": plan.as_dict(), "problems": [], "notes": notes}, indent=2))
     else:

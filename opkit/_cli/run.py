@@ -209,6 +209,7 @@ def run(
         operator, is_standalone=cluster.embedded or deployment[LEADER_ELECTION.run_name] == LeaderElectionMode.NONE
     )
     if cluster.embedded:
+        operator._internals.needs_names = False
         _report_other_credentials(operator, kubeconfig)
     if worker is None:
         cluster.check_applied_crds(operator.plan)

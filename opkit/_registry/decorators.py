@@ -227,7 +227,8 @@ def finalizer[F: Callable[..., Any]](
 
     To wait for something, return `opkit.success(requeue_after=...)`. The finalizer then stays and is called again.
 
-    - `name`: the finalizer's name (default: `<group>/<function-name>`; required for the core group).
+    - `name`: the finalizer's name, as in `example.com/remove-route`, which no other operator may use. Only tests and
+      the embedded API server have a default: `<group>/<function-name>`, except for the core group.
     - `when`: a condition that decides only whether the finalizer is added. An object that has the finalizer is cleaned
       up even if the condition has become false, so check a "Retain" policy in the handler, as below. If it raises an
       exception for an object without the finalizer, the run fails, and no handler is called.

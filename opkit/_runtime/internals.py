@@ -28,7 +28,7 @@ class Internals(Switches):
         self.webhooks: WebhookHost | None = None
         """The host of the operator's admission and conversion webhooks, if it has any."""
         self.installation = os.environ.get("OPKIT_INSTALLATION") or None
-        """The name from a generated Deployment, which tells operators with the default `settings.name` apart."""
+        """The name from a generated Deployment, which tells operators named `opkit` apart."""
 
     @property
     def queue_client(self) -> QueueClient | None:

@@ -304,6 +304,7 @@ class Operator:
             (one.metrics_name, one.reconcile.name) for resource in self.plan.resources for one in resource.controllers
         )
         self._internals = Internals(counters)
+        self._internals.needs_names = cluster is None
         if self.plan.has_webhooks:
             self._internals.webhooks = WebhookHost(self.plan)
         self._make_invoker = make_invoker
@@ -329,8 +330,8 @@ class Operator:
         Run until `stop` is called, then shut down gracefully and return.
 
         Raises `CredentialsError` if no usable credentials are found, and `ApiError` with status 401 if the API server
-        rejects them at startup. Raises `StartupError` if a startup handler fails permanently, and `LeadershipLost` if a
-        handler is still running when another replica may take over.
+        rejects them at startup. Raises `StartupError` if a startup handler fails permanently or a required name is
+        missing, and `LeadershipLost` if a handler is still running when another replica may take over.
         """
         with _tracing.outside_spans(), warn_of_late_declarations(self._registry, lambda: self._stop_called):
             await self._run()

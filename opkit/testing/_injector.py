@@ -60,9 +60,9 @@ class FakeEventInjector(Harness):
       simulated cluster.
     - `collect_garbage`: whether objects are deleted with their owners and namespaces.
     - `crds`: one or more files or directories with CRDs, such as a Helm chart. They win over those beside the handlers.
-    - `production_pruning`: whether `cluster.sync` allows for another operator with the default name, as in a cluster.
+    - `production_pruning`: whether names are required, and `cluster.sync` allows for another operator, as in a cluster.
     - `production_rbac`: whether a request that the generated RBAC rules don't allow raises `MissingPermission`.
-    - `installation`: the operator's value of `OPKIT_INSTALLATION`. It implies `production_pruning`.
+    - `installation`: the operator's value of `OPKIT_INSTALLATION`. With it, children are pruned as in a cluster.
     - `real_io`: whether handlers can await sockets, subprocesses and other libraries' threads, in no virtual time.
     - `real_timeout`: the real seconds after which such a wait, or a blocked thread, fails the test; 30 by default.
     - `load_once`: the modules and packages that no restart or later test executes again, such as ORM tables.

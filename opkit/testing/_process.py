@@ -138,6 +138,7 @@ class Process:
         )
         self.operator._internals.installation = installation or None
         self.operator._internals.is_only_operator = not production_pruning and installation is None
+        self.operator._internals.needs_names = production_pruning
         self.operator._internals.must_send = lambda verb, resource: (
             cluster.has_injected_error(verb, resource) if verb == "list" else cluster.has_injected_fault(verb, resource)
         )

@@ -13,7 +13,7 @@ Provide opkit's pytest fixtures and options. Everything else is imported only wh
     --opkit-rbac FILE           record their API requests, for `opkit generate --observed FILE`
 
     opkit_crds = PATH ...       an ini option: CRD files and directories for all event_injector and replicas tests
-    opkit_production_pruning    an ini option: if true, those tests prune children as in a cluster
+    opkit_production_pruning    an ini option: if true, those tests need names and prune children as in a cluster
     opkit_production_rbac       an ini option: if true, those tests fail on a request that the generated RBAC denies
     opkit_real_io               an ini option: if true, their handlers can await sockets, subprocesses and threads
     opkit_real_timeout          an ini option: the real seconds for which a handler may wait or block its thread

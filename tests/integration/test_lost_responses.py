@@ -63,7 +63,7 @@ def errors_of(write, name, inject, tmp_path):
         async with embedded_server([manifest], faults=faults, collect_garbage=False) as running:
             info = kopf.ConnectionInfo(server=running.server.url, token=running.server.token)
             opkit.login(registry=registry)(lambda **_: info)
-            operator = opkit.Operator(registry=registry)
+            operator = opkit.Operator(registry=registry, settings=opkit.Settings(name="opkit"))
             await asyncio.wait_for(operator.run(), 30)
 
     asyncio.run(main())

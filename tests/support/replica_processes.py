@@ -26,6 +26,7 @@ def note(what):
 
 @opkit.startup()
 def times(settings):
+    settings.name = "opkit"
     election = settings.leader_election
     election.lease_duration, election.renew_deadline, election.retry_period = 3, 2, 0.5
     election.max_loop_block = 5

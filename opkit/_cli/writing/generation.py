@@ -7,7 +7,7 @@ from opkit._cli.failure import Failure
 from opkit._cli.output import write_lines
 from opkit._core.api.body import Raw
 from opkit._core.config.settings import LeaderElectionMode
-from opkit._generate.checks import never_called
+from opkit._generate.checks import name_notes, never_called
 from opkit._generate.crds import crd_sizes
 from opkit._generate.deployment_options.installation import Installation
 from opkit._generate.image.image import BuildContext
@@ -82,6 +82,7 @@ class Generation:
             write_lines(webhook_notes.crd_notes(self.plan, self.kinds, self.installation))
             write_lines(self.leftover_conversions())
         if self.part.includes(Part.OPERATOR):
+            write_lines(f"# {note}" for note in name_notes.notes(self.plan))
             write_lines(webhook_notes.notes(self.plan, self.kinds, self.installation))
             write_lines(f"# {note}" for note in metrics_access.notes(self.installation))
         return manifests

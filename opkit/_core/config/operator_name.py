@@ -1,6 +1,4 @@
-"""
-Derive a valid Lease name and Event `reportingComponent` from the operator's name, which can be any printable string.
-"""
+"""Define the default of the operator's name, and derive valid names from it: it can be any printable string."""
 
 import hashlib
 import re
@@ -8,6 +6,29 @@ import re
 from opkit._core.api.names import DOMAIN, KEY
 
 _QUALIFIED_NAME = rf"((?=.{{1,253}}/){DOMAIN}/)?(?=.{{1,63}}$){KEY}"
+
+
+class _DefaultName(str):
+    """Distinguish the default name from an equal one that the author has assigned, also in a copy of the settings."""
+
+    __slots__ = ()
+
+
+DEFAULT_NAME: str = _DefaultName("opkit")
+
+
+def is_assigned(operator: str) -> bool:
+    """Return whether the author has chosen a value of `settings.name`."""
+    return not isinstance(operator, _DefaultName)
+
+
+def missing_name(feature: str) -> str:
+    """Return the cause and the fix if an operator without a name uses a feature that needs one."""
+    return (
+        f"{feature} needs settings.name, so that operators can tell their fields and objects apart; set it in an "
+        '@opkit.startup() handler: settings.name = "opkit" if this operator has already run in a cluster without a '
+        'name, or else a name of its own, such as "shop.example.com"'
+    )
 
 
 def lease_name(operator: str) -> str:

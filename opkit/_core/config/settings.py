@@ -15,6 +15,7 @@ from typing import Any
 
 lazy import kopf
 
+from opkit._core.config.operator_name import DEFAULT_NAME
 from opkit._core.reconcile.retry import Retry
 from opkit.errors import shortened
 
@@ -567,10 +568,11 @@ class Settings(Group):
     metrics: MetricsSettings = dataclasses.field(default_factory=MetricsSettings)
     ui: UISettings = dataclasses.field(default_factory=UISettings)
 
-    name: str = "opkit"
+    name: str = DEFAULT_NAME
     """
     The operator's name, used as the field manager of its writes and the source of its Events. Give each new operator
-    its own, and keep it: it is how `cluster.sync` recognizes the operator's children.
+    its own, and keep it: it is how `cluster.sync` recognizes the operator's children. On a real cluster, you must
+    assign it to use `cluster.sync`, `cluster.apply`, `protect=True` or `external`.
     """
 
     ignore_kopf_handlers: bool = False

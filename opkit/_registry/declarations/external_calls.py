@@ -1,9 +1,9 @@
 """Find a handler's calls of its `external` argument in its source code."""
 
 import ast
-import inspect
-import textwrap
 from typing import Any
+
+from opkit._registry.declarations.source import is_variable, nodes_of
 
 _METHODS = ("create_once", "lookup", "forget")
 
@@ -11,7 +11,7 @@ _METHODS = ("create_once", "lookup", "forget")
 def external_calls(function: Any) -> list[tuple[str, str | None]]:
     """Return the method and, if it is a literal, the field of each call. Calls in other functions are not found."""
     found: list[tuple[str, str | None]] = []
-    for node in _nodes(function):
+    for node in nodes_of(function):
         match node:
             case ast.Call(func=ast.Attribute(value=ast.Name(id="external"), attr=method)) if method in _METHODS:
                 fields = [*node.args[:1], *(keyword.value for keyword in node.keywords if keyword.arg == "field")]
@@ -22,17 +22,6 @@ def external_calls(function: Any) -> list[tuple[str, str | None]]:
 
 def shows_all_fields(function: Any) -> bool:
     """Return whether a function's source is available, and neither passes `external` on nor computes a field."""
-    nodes = _nodes(function)
-    uses = sum(_is_external(node) for node in nodes)
+    nodes = nodes_of(function)
+    uses = sum(is_variable(node, "external") for node in nodes)
     return bool(nodes) and uses == sum(field is not None for _, field in external_calls(function))
-
-
-def _is_external(node: ast.AST) -> bool:
-    return isinstance(node, ast.Name) and node.id == "external"
-
-
-def _nodes(function: Any) -> list[ast.AST]:
-    try:
-        return list(ast.walk(ast.parse(textwrap.dedent(inspect.getsource(function)))))
-    except OSError, TypeError, SyntaxError:
-        return []

@@ -285,7 +285,8 @@ class ResourceGroup:
                 )
             elif name is not None:
                 found[name] = declaration
-                finalizers.append(Finalizer(name=name, handler=handler, when=when, order=order))
+                is_named = declaration.name is not None
+                finalizers.append(Finalizer(name=name, handler=handler, when=when, order=order, is_named=is_named))
         # The sort is stable, so equal `order` values keep their declaration order.
         return tuple(sorted(finalizers, key=lambda finalizer: finalizer.order))
 

@@ -66,6 +66,8 @@ class Finalizer:
     handler: Handler
     when: Filter | None = None
     order: int = 0
+    is_named: bool = True
+    """Whether the name is the author's, and not derived from that of the function."""
     is_builtin: bool = False
     """Whether it is opkit's own, which is removed even without `finalizers.auto_detach`."""
     accompanies: tuple[Finalizer, ...] = ()

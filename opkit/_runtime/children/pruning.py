@@ -14,6 +14,7 @@ from opkit._core.api.children import DATA_KINDS, obsolete_label_value
 from opkit._core.api.marks import GROUP_LABEL
 from opkit._core.api.resource import Resource
 from opkit._core.api.watch import cached_metadata
+from opkit._core.config.operator_name import is_assigned
 from opkit._logging import get_logger
 from opkit._runtime.children.cross_namespace import CrossNamespaceChildren
 from opkit._runtime.children.decisions import (
@@ -174,9 +175,9 @@ class Pruner:
         unshared_action = decide_unshared(marks, context)
         if unshared_action.is_write:
             await self._check_owner()
-        if is_pruned_only_in_tests(marks, context):
+        if is_assigned(state.author.operator) and is_pruned_only_in_tests(marks, context):
             logger.warning(
-                "This test prunes %s, which an operator with neither settings.name nor OPKIT_INSTALLATION keeps. "
+                "This test prunes %s, which an operator named opkit keeps unless it has OPKIT_INSTALLATION. "
                 "To test that, pass production_pruning=True.",
                 describe(live),
             )
@@ -230,7 +231,7 @@ class Pruner:
         if not self.executor.state.has_name_conflict:
             self.executor.state.has_name_conflict = True
             logger.warning(
-                "Another operator with the default name also syncs children of %s, such as %s %s. From now on, this "
+                "Another operator named opkit also syncs children of %s, such as %s %s. From now on, this "
                 "process prunes only the children that it has synced itself. Give each operator its own "
                 "OPKIT_INSTALLATION, or a new one its own settings.name.",
                 reference(self.parent.raw),

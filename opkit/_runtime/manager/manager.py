@@ -22,6 +22,7 @@ from typing import Any
 from opkit._client.transport.kopf_settings import ignored_settings
 from opkit._core.api.children import group_label_value
 from opkit._core.api.protocol import ClusterApi
+from opkit._core.config.operator_name import is_assigned
 from opkit._core.config.settings import LeaderElectionMode, Role, Settings
 from opkit._core.config.switches import Switches
 from opkit._core.counters import Counters
@@ -29,6 +30,7 @@ from opkit._core.reconcile.results import seconds
 from opkit._core.timing.clock import Clock
 from opkit._leaderelection.leader_state import LeaderState
 from opkit._logging import get_logger
+from opkit._registry.plan.missing_names import missing_names
 from opkit._registry.plan.parts import Handler
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.shared_queue import find_problems
@@ -367,6 +369,8 @@ class Manager:
             raise StartupError(f"invalid settings: {error}") from error
         if problems := list(find_problems(self.plan.resources, self.settings)):
             raise RegistrationError(problems)  # startup handlers may have set a role that the plan does not support
+        if self._switches.needs_names:
+            self._check_names()
         if self.settings.queue.role is Role.WORK:
             self.settings.leader_election.mode = LeaderElectionMode.NONE  # all workers must run
         self.settings.freeze()
@@ -391,6 +395,10 @@ class Manager:
                 # Concurrently, so that a hanging server can't use up the pod's termination grace period.
                 writes = asyncio.ensure_future(self._finish_writes())
                 await asyncio.gather(writes, self._shut_down(writes))
+
+    def _check_names(self) -> None:
+        if missing := list(missing_names(self.plan, has_operator_name=is_assigned(self.settings.name))):
+            raise StartupError("\n".join(missing))
 
     async def _start_up(self) -> None:
         await start_up(self.plan.startup, self._arguments, self._invoker, self._stop)

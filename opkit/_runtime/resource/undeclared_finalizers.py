@@ -1,4 +1,4 @@
-"""Track the finalizers that have this operator's domain but no handler, as after a function was renamed."""
+"""Track the finalizers that have this operator's domain but no handler, as after one was renamed."""
 
 import collections
 import itertools
@@ -71,7 +71,7 @@ class UndeclaredFinalizers:
 
 def describe(name: str, raw: Raw, resource: Resource) -> str:
     """Return the effect of an undeclared finalizer on an object, and the remedy."""
-    remedy = f'If its function was renamed, declare it with @opkit.finalizer(..., name="{name}")'
+    remedy = f'If it was renamed, declare it with @opkit.finalizer(..., name="{name}")'
     if name.startswith(CHILDREN_FINALIZER):
         remedy = (
             "It deletes children in other namespaces, and needs cross_namespace=True and the earlier settings.name. "

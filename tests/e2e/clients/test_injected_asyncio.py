@@ -64,7 +64,10 @@ def in_operator(*steps):
             operator.stop()
 
         async with embedded_server(faults=faults) as running:
-            operator = opkit.Operator(registry=registry, namespaces=["default"], kubeconfig=running.kubeconfig)
+            settings = opkit.Settings(name="opkit")
+            operator = opkit.Operator(
+                registry=registry, settings=settings, namespaces=["default"], kubeconfig=running.kubeconfig
+            )
             await operator.run()
 
     run(main())

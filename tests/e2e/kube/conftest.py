@@ -87,6 +87,7 @@ class Running:
     def __init__(self, registry, kubeconfig, settings=None, namespaces=()):
         self.watcher = Watcher()
         self._kubeconfig = kubeconfig
+        settings = settings or opkit.Settings(name="opkit")
         self.operator = opkit.Operator(
             registry=registry, settings=settings, namespaces=namespaces, observers=[self.watcher]
         )

@@ -53,7 +53,7 @@ def test_only_an_orphan_deletion_keeps_the_children(site, registry, tmp_path, wr
 
     if writer == "finalizer":
 
-        @opkit.finalizer(*THINGS, registry=registry)
+        @opkit.finalizer(*THINGS, name=f"{GROUP}/drain", registry=registry)
         async def drain(cluster):
             await asyncio.to_thread(resume.wait, 60)
             await write(cluster, "drained")
@@ -102,7 +102,7 @@ def test_a_finalizers_job_is_neither_collected_early_nor_left_behind(site, regis
     async def reconcile(cluster):
         await cluster.sync([config("slow", "") | {"metadata": {"name": "slow", "finalizers": ["example.org/slow"]}}])
 
-    @opkit.finalizer(*THINGS, registry=registry)
+    @opkit.finalizer(*THINGS, name=f"{GROUP}/back-up", registry=registry)
     async def back_up(cluster):
         (stored,) = await cluster.sync([opkit.create_only(job)], group="backup")
         started.add(stored.uid)

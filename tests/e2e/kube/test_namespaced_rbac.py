@@ -16,6 +16,10 @@ pytestmark = pytest.mark.full
 HANDLERS = """
 import opkit
 
+@opkit.startup()
+def configure(settings):
+    settings.name = "shops"
+
 SHOPS = "shops.v1.example.com"
 
 @opkit.secondary("pods", of=SHOPS)
@@ -31,7 +35,7 @@ async def shop(name, secondary, cluster, patch):
     except opkit.ApiError:
         patch.status["route"] = "missing"
 
-@opkit.finalizer(SHOPS)
+@opkit.finalizer(SHOPS, name="example.com/close")
 def close(): ...
 """
 

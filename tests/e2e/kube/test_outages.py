@@ -148,11 +148,11 @@ def test_restart_after_a_kill_runs_only_unfinished_finalizers(kube, things, name
         async def reconcile(name):
             note("reconcile")
 
-        @opkit.finalizer("{GROUP}", "v1", "things")
+        @opkit.finalizer("{GROUP}", "v1", "things", name="{GROUP}/first")
         async def first(name):
             note("first")
 
-        @opkit.finalizer("{GROUP}", "v1", "things")
+        @opkit.finalizer("{GROUP}", "v1", "things", name="{GROUP}/second")
         async def second(name):
             note("second")
             if LOG.read_text().count("second") == 1:

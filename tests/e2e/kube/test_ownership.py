@@ -103,7 +103,7 @@ def test_a_cleanup_continues_after_its_object_leaves_the_selector(things, runnin
     registry, calls, is_done = opkit.Registry(), [], False
     opkit.reconcile(*THINGS, label_selector="tier=a", registry=registry)(lambda: None)
 
-    @opkit.finalizer(*THINGS, registry=registry)
+    @opkit.finalizer(*THINGS, name=f"{GROUP}/backup", registry=registry)
     def backup(labels):
         calls.append(labels.get("tier"))
         return opkit.success(requeue_after=None if is_done else 0.1)

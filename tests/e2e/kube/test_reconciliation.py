@@ -25,11 +25,11 @@ def counted(registry):
         calls.append(("reconcile", name, spec.get("n")))
         patch.status["seen"] = spec.get("n")
 
-    @opkit.finalizer(*THINGS, registry=registry)
+    @opkit.finalizer(*THINGS, name=f"{GROUP}/first", registry=registry)
     async def first(name):
         calls.append(("first", name))
 
-    @opkit.finalizer(*THINGS, registry=registry)
+    @opkit.finalizer(*THINGS, name=f"{GROUP}/second", registry=registry)
     def second(name):
         calls.append(("second", name))
 

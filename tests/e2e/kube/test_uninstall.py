@@ -17,6 +17,10 @@ pytestmark = pytest.mark.full
 HANDLERS = """
 import opkit
 
+@opkit.startup()
+def configure(settings):
+    settings.name = "opkit"
+
 @opkit.resource("example.com", "v1", "shops")
 class Shop(opkit.Object):
     spec: dict[str, str]
@@ -24,7 +28,7 @@ class Shop(opkit.Object):
 @opkit.reconcile(Shop)
 def shop(): ...
 
-@opkit.finalizer(Shop)
+@opkit.finalizer(Shop, name="example.com/close")
 def close(): ...
 
 @opkit.references("secrets", of=Shop, protect=True)
@@ -68,7 +72,7 @@ def test_the_operator_is_removed_alone_and_then_with_everything(own_server, tmp_
 
     def operator():
         site.kubectl("apply", "-k", config)
-        deployment = yaml.safe_load((config / "operator.yaml").read_text())
+        _lease, deployment = yaml.safe_load_all((config / "operator.yaml").read_text())
         return at_work(deployment, tmp_path, site.account("team-ops", "shop", tmp_path), tmp_path / "log")
 
     site.kubectl("apply", "-f", config / "namespace.yaml", "-f", config / "crds")

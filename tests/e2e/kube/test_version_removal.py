@@ -22,6 +22,10 @@ pytestmark = pytest.mark.full
 HANDLERS = """
 import opkit
 
+@opkit.startup()
+def configure(settings):
+    settings.name = "shops"
+
 @opkit.reconcile("configmaps", label_selector="GROUP", owns=["shops.VERSION.GROUP"])
 async def owner(cluster):
     await cluster.sync([{"apiVersion": "GROUP/VERSION", "kind": "Shop", "metadata": {"name": "child"}, "spec": SPEC}])

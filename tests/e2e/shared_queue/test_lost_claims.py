@@ -17,6 +17,7 @@ import opkit
 
 @opkit.startup()
 def configure(settings):
+    settings.name = "tasks"
     settings.queue.visibility_timeout = 4
     settings.parallel.limit = 4
     if "ON_STUCK" in os.environ:

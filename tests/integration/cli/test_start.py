@@ -20,6 +20,10 @@ async def keep(body):
 APPLYING_HANDLERS = """
 import opkit
 
+@opkit.startup()
+def configure(settings):
+    settings.name = "keeper"
+
 @opkit.reconcile("v1", "namespaces", owns=["configmaps"])
 async def keep(name, cluster):
     child = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a", "namespace": name}, "data": {"a": "b"}}

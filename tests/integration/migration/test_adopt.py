@@ -35,7 +35,7 @@ MIGRATED = """
 def reconcile(name):
     notify(f"reconciled {name}")
 
-@opkit.finalizer("example.com", "v1", "webapps")
+@opkit.finalizer("example.com", "v1", "webapps", name="example.com/clean-up")
 def clean_up(name):
     notify(f"cleaned {name}")
 """

@@ -65,6 +65,10 @@ def test_a_misuse_is_reported(write, opkit_command, code, status, message):
 
 def test_a_correct_operator_is_described_without_notes(write, opkit_command):
     code = """
+@opkit.startup()
+def configure(settings):
+    settings.name = "apps.example.com"
+
 def account(body): ...
 opkit.references(Config, of=App, protect=True)(lambda: None)
 opkit.references("secrets", of=Config)(lambda: None)

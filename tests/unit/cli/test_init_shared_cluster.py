@@ -1,5 +1,7 @@
 """Test that a project from `opkit init` does no harm in a cluster that several teams share."""
 
+import linecache
+
 import pytest
 
 import opkit
@@ -14,6 +16,7 @@ def handlers(request, opkit_command, folder):
     """Create a project, and return the path of its handlers."""
     result = opkit_command("init", "shop", *request.param)
     assert result.exit_code == 0, result.output
+    linecache.clearcache()  # the command has read the source, which the tests edit
     return folder / "shop" / "handlers.py"
 
 

@@ -15,6 +15,10 @@ OPTIONS = [({}, False), ({"production_pruning": True}, True), ({"installation": 
 def handlers():
     registry = opkit.Registry()
 
+    @opkit.startup(registry=registry)
+    def configure(settings):
+        settings.name = "opkit"
+
     @opkit.reconcile("widgets.v1.example.com", owns=["persistentvolumeclaims", "configmaps"], registry=registry)
     async def reconcile(name, spec, cluster):
         common = {"apiVersion": "v1", "metadata": {"name": name}}

@@ -232,7 +232,7 @@ def test_a_test_is_warned_if_it_prunes_a_claim_that_production_keeps(registry, e
     async def reconcile(spec, cluster):
         await cluster.sync([] if spec else [CLAIM])
 
-    op = event_injector(registry)
+    op = event_injector(registry, opkit.Settings(name="opkit"))
     app = op.add("apps", "a", spec={})
     op.settle()
     op.modify(app, {"spec": {"drop": True}})
@@ -278,11 +278,11 @@ def test_a_finalizer_of_an_unselected_object_stays_until_its_pruning_is_done(reg
     async def reconcile(cluster):
         await cluster.sync([config()])
 
-    @opkit.finalizer(*APPS, registry=registry)
+    @opkit.finalizer(*APPS, name="example.com/clean-up", registry=registry)
     async def clean_up(cluster):
         await cluster.sync([])
 
-    settings = opkit.Settings()
+    settings = opkit.Settings(name="opkit")
     settings.finalizers.on_leave = opkit.OnLeave.FINALIZE
     op = event_injector(registry, settings, production_pruning=True)
     app = op.add("apps", "a", labels={"on": "yes"})

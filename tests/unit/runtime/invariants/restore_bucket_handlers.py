@@ -17,7 +17,7 @@ def registry_of(pod):
         await external.create_once("bucket", functools.partial(oracle.create_bucket, uid), **search)
         patch.status["revision"] = spec["revision"]
 
-    @opkit.finalizer(*WIDGETS, registry=registry)
+    @opkit.finalizer(*WIDGETS, name="example.com/delete-bucket", registry=registry)
     async def delete_bucket(uid, spec, status, external):
         bucket = status.get("bucket") if spec["readsStatus"] else await external.lookup("bucket", **search)
         if bucket:

@@ -98,7 +98,7 @@ class Pod(Observer):
         settings.parallel.limit = 4
         settings.retry = opkit.Retry(maximum=8)
         settings.events.failures = False
-        settings.name = world.name_of(operator) or settings.name
+        settings.name = world.name_of(operator) or "opkit"
         if world.has_election and operator == "first":
             settings.leader_election.mode = "single"
             settings.leader_election.lease_name = operator
