@@ -8,18 +8,15 @@ from opkit._core.api.names import DOMAIN, KEY
 _QUALIFIED_NAME = rf"((?=.{{1,253}}/){DOMAIN}/)?(?=.{{1,63}}$){KEY}"
 
 
-class _DefaultName(str):
+class DefaultName(str):
     """Distinguish the default name from an equal one that the author has assigned, also in a copy of the settings."""
 
     __slots__ = ()
 
 
-DEFAULT_NAME: str = _DefaultName("opkit")
-
-
 def is_assigned(operator: str) -> bool:
     """Return whether the author has chosen a value of `settings.name`."""
-    return not isinstance(operator, _DefaultName)
+    return not isinstance(operator, DefaultName)
 
 
 def missing_name(feature: str) -> str:

@@ -15,7 +15,7 @@ from typing import Any
 
 lazy import kopf
 
-from opkit._core.config.operator_name import DEFAULT_NAME
+from opkit._core.config.operator_name import DefaultName
 from opkit._core.reconcile.retry import Retry
 from opkit.errors import shortened
 
@@ -568,7 +568,7 @@ class Settings(Group):
     metrics: MetricsSettings = dataclasses.field(default_factory=MetricsSettings)
     ui: UISettings = dataclasses.field(default_factory=UISettings)
 
-    name: str = DEFAULT_NAME
+    name: str = DefaultName("opkit")
     """
     The operator's name, used as the field manager of its writes and the source of its Events. Give each new operator
     its own, and keep it: it is how `cluster.sync` recognizes the operator's children. On a real cluster, you must

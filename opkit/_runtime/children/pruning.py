@@ -231,7 +231,7 @@ class Pruner:
         if not self.executor.state.has_name_conflict:
             self.executor.state.has_name_conflict = True
             logger.warning(
-                "Another operator named opkit also syncs children of %s, such as %s %s. From now on, this "
+                "Another operator with the default name also syncs children of %s, such as %s %s. From now on, this "
                 "process prunes only the children that it has synced itself. Give each operator its own "
                 "OPKIT_INSTALLATION, or a new one its own settings.name.",
                 reference(self.parent.raw),
