@@ -39,7 +39,7 @@ def apply(cluster, project):
     cluster.wait_for_rollout()
 
 
-def test_a_project_without_a_lease_keeps_its_mode_and_gets_one_by_the_printed_steps(cluster, project, released_opkit):
+def test_a_project_without_a_lease_gets_one_and_then_a_standby(cluster, project, released_opkit):
     pyproject = project / "pyproject.toml"
     with_lease = pyproject.read_text()
     pyproject.write_text(with_lease.replace('leader-election = "single"\n', ""))
@@ -48,17 +48,16 @@ def test_a_project_without_a_lease_keeps_its_mode_and_gets_one_by_the_printed_st
     cluster.add_shop()
     cluster.wait_for_run()
 
-    assert 'leader-election = "single"' in generate(cluster, project, OPKIT, NEW_IMAGE)
+    generate(cluster, project, OPKIT, NEW_IMAGE)
     apply(cluster, project)
     assert len(cluster.ready_pods()) == 1
-    cluster.wait_for_run()
+    assert cluster.wait_for_run() == cluster.leader()
 
     pyproject.write_text(with_lease)
-    steps = generate(cluster, project, OPKIT, NEW_IMAGE).partition("run this first: ")[2].splitlines()[0]
-    cluster.run("bash", "-ec", steps)
+    generate(cluster, project, OPKIT, NEW_IMAGE)
     apply(cluster, project)
     assert cluster.wait_for_run() == cluster.leader()
-    assert len({run.pod for run in cluster.runs()}) == 3
+    assert len(cluster.ready_pods()) == 2
     assert cluster.overlaps() == []
 
 

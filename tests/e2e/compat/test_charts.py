@@ -25,8 +25,10 @@ def test_a_regenerated_chart_can_replace_the_installed_one(release, tmp_path, va
     project = copy_upgraded(release / "generated" / variant, tmp_path / variant)
     # A release with the chart's name has shorter object names.
     installed = {name: render(project, name) for name in ("shop", "shopoperator-operator")}
-    with (project / "chart/values.yaml").open("a") as values:
-        values.write(edit)
+    if edit:
+        values = project / "chart/values.yaml"
+        # The upgrade step for kept values without an election.
+        values.write_text(values.read_text().replace('mode: "none"', 'mode: "single"\n  recreate: true') + edit)
     generate_chart(project)
     for name, before in installed.items():
         check_upgrade(before, render(project, name))

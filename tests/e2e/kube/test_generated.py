@@ -49,6 +49,9 @@ SPARE = {
     "with_pykube": {"update passwords/finalizers", "patch passwords", "create events", "patch events", "patch secrets"},
 }
 
+# The Lease is among the manifests, and nobody deletes it.
+SPARE_FOR_LEASES = {"create leases"}
+
 
 def test_every_sample_is_covered():
     # See test_addon.py, test_buckets.py, test_database.py, test_route_proxy.py and test_generated_webhooks.py.
@@ -79,7 +82,8 @@ def test_sample_works_with_its_generated_rbac_and_uses_it(site, sample, tmp_path
             definitions = ("apiextensions.k8s.io", "customresourcedefinitions")
             eventually(lambda: "get" in verbs(installed.requests)[definitions])
     assert refused(installed.requests) == []
-    assert {one for one in installed.unused() if one.split()[0] not in ("get", "delete")} == SPARE[sample]
+    unused = {one for one in installed.unused() if one.split()[0] not in ("get", "delete")}
+    assert unused == SPARE[sample] | SPARE_FOR_LEASES
 
 
 def test_missing_permission_on_owner_finalizers_is_logged_with_the_fix(site, tmp_path):
@@ -97,6 +101,10 @@ def test_missing_permission_on_owner_finalizers_is_logged_with_the_fix(site, tmp
 
 ADOPTING = """
 import opkit
+
+@opkit.startup()
+def configure(settings):
+    settings.name = "adopting"
 
 @opkit.reconcile("v1", "configmaps", owns=["secrets"])
 async def reconcile(name, cluster):
@@ -135,7 +143,7 @@ def test_a_child_is_adopted_and_released(site, rules, tmp_path):
 def test_rbac_check_lists_missing_permissions(site, tmp_path):
     handlers = tmp_path / "handlers.py"
     handlers.write_text((SAMPLES / "minimal" / "handlers.py").read_text())
-    installed = Installed(site, handlers, "--name", "greedy")
+    installed = Installed(site, handlers, "--name", "greedy", "--leader-election", "none")
     kubeconfig = site.account(installed.namespace, "greedy", tmp_path)
 
     def check(*options):
@@ -143,9 +151,9 @@ def test_rbac_check_lists_missing_permissions(site, tmp_path):
         return click.testing.CliRunner().invoke(main, command)
 
     # The server needs a moment to see new roles.
-    assert eventually(lambda: check().exit_code == 0)
+    assert eventually(lambda: check("--leader-election", "none").exit_code == 0)
     handlers.write_text(f'{handlers.read_text()}\nopkit.rbac("secrets", verbs=["get", "list"], names=["a"])\n')
-    result = check("--lease", "shop")
+    result = check()
     assert result.exit_code == 1
     assert result.stdout.splitlines() == [
         "missing: get secrets a in all namespaces",
@@ -208,6 +216,10 @@ def test_the_scope_of_every_built_in_kind_is_known(site):
 
 ZONES = """
 import opkit
+
+@opkit.startup()
+def configure(settings):
+    settings.name = "zones"
 
 @opkit.reconcile("zones.test", "v1", "zones", owns=["runtimeclasses.node.k8s.io", "configmaps"])
 async def reconcile(zone, name, cluster, event, secondary, patch):

@@ -216,6 +216,7 @@ def test_values_reach_the_pod(helm, project):
     values = {
         **same,
         "replicaCount": 0,
+        "leaderElection": {"mode": "none"},  # an election adds an affinity
         "fullnameOverride": "till",
         "image": {"repository": "example.com:5000/shop", "tag": "1.10", "pullPolicy": "Always"},
         "resources": {"limits": {"memory": "1Gi"}},
@@ -255,7 +256,7 @@ def test_crds_and_the_service_account_can_be_switched_off(helm, project):
 @pytest.mark.parametrize(
     ("values", "expected"),
     [
-        ({"replicaCount": 2}, "leaderElection"),
+        ({"replicaCount": 2, "leaderElection": {"mode": "none"}}, "leaderElection"),
         ({"replicaCount": 2, "leaderElection": None}, "leaderElection"),
         ({"replicaCount": "2"}, "replicaCount"),
         ({"replicas": 2}, "replicas"),
@@ -360,7 +361,6 @@ def test_a_tag_replaces_a_pinned_image(helm, tmp_path, pinned):
         ("OPKIT_RUN_LOG_FORMAT", ["--log-format=json"]),
         ("OPKIT_RUN_UI", ["--ui=127.0.0.1:8091"]),
         ("OPKIT_RUN_WATCH_NAMESPACE", ["--all-namespaces"]),
-        ("OPKIT_RUN_LEASE", []),
         ("OPKIT_INSTALLATION", []),
     ],
 )
@@ -371,6 +371,20 @@ def test_extra_env_overrides_the_charts_defaults(helm, project, name, omitted):
     changed = container_of(helm("template", project / "chart", values={"extraEnv": [variable]}))
     assert [argument for argument in default["args"] if argument not in changed["args"]] == omitted
     assert changed["env"] == [*(item for item in default["env"] if item["name"] != name), variable]
+
+
+@pytest.mark.parametrize(
+    ("values", "expected"),
+    [
+        ({}, "Recreate"),
+        ({"replicaCount": 2}, "RollingUpdate"),
+        ({"leaderElection": {"recreate": None}}, "RollingUpdate"),  # as in the kept values of an earlier release
+    ],
+)
+@pytest.mark.full(keep=1)
+def test_only_the_default_election_stops_the_old_pod_first(helm, project, values, expected):
+    text = helm("template", project / "chart", values=values)
+    assert only(text, "Lease") and only(text, "Deployment")["spec"]["strategy"]["type"] == expected
 
 
 def test_extra_env_cannot_switch_off_the_election_of_several_replicas(helm, project):
