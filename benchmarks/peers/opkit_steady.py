@@ -13,7 +13,7 @@ _DELAY = int(os.environ["BENCHMARK_DELAY_MS"]) / 1000
 
 @opkit.startup()
 def configure(settings: opkit.Settings) -> None:
-    settings.name = "widgets.example.com"
+    settings.name = "opkit"
     settings.parallel.limit = int(os.environ["BENCHMARK_PARALLEL"])
 
 

@@ -8,7 +8,7 @@ import opkit
 
 @opkit.startup()
 def configure(settings: opkit.Settings) -> None:
-    settings.name = "widgets.example.com"
+    settings.name = "opkit"
     settings.parallel.limit = int(os.environ["BENCHMARK_PARALLEL"])
 
 
