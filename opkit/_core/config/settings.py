@@ -572,7 +572,7 @@ class Settings(Group):
     """
     The operator's name, used as the field manager of its writes and the source of its Events. Give each new operator
     its own, and keep it: it is how `cluster.sync` recognizes the operator's children. On a real cluster, you must
-    assign it to use `cluster.sync`, `cluster.apply`, `protect=True` or `external`.
+    assign it to use `cluster.sync`, `cluster.apply` or `protect=True`.
     """
 
     ignore_kopf_handlers: bool = False

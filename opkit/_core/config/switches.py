@@ -4,8 +4,6 @@ import dataclasses
 from collections.abc import Callable
 
 from opkit._core.api.resource import Resource
-from opkit._core.config.operator_name import is_assigned, missing_name
-from opkit.errors import OpkitError
 
 
 @dataclasses.dataclass(eq=False)
@@ -18,8 +16,3 @@ class Switches:
     """Whether the author must choose the names that are written into the cluster. A simulated one needs none."""
     must_send: Callable[[str, Resource], bool] = lambda verb, resource: False
     """A function that returns whether a test's fault needs a request that a cache or a watch could save."""
-
-    def require_name(self, operator: str, feature: str) -> None:
-        """Raise `OpkitError` if a feature can't be used, because `operator` is the default of `settings.name`."""
-        if self.needs_names and not is_assigned(operator):
-            raise OpkitError(missing_name(feature))

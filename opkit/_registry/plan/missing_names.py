@@ -57,7 +57,6 @@ def _uses_of_operator_name(resource: ResourcePlan) -> Iterator[tuple[Handler, st
     for reference in (*resource.references, *resource.any_references, *resource.chained):
         if reference.protect:
             yield reference.function, "protect=True"
-    yield from ((handler, "the argument external") for handler in resource.external_handlers)
     for handler in filter(None, handlers):
         yield from ((handler, f"cluster.{method}()") for method in _cluster_methods(handler) if method in _APPLYING)
 

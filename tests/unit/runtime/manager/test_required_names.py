@@ -71,7 +71,6 @@ def protecting():
         (protecting, "protect=True"),
         (lambda: opkit.reconcile(SHOPS, owns="*")(lambda: None), 'owns="*"'),
         (lambda: opkit.reconcile(SHOPS, owns=["secrets"], cross_namespace=True)(lambda: None), "cross_namespace=True"),
-        (lambda: opkit.reconcile(SHOPS, external_fields=["id"])(lambda external: None), "external"),
     ],
 )
 def test_an_operator_that_is_known_to_need_a_name_does_not_start(registry, declare, feature):
@@ -92,9 +91,8 @@ def test_a_copy_of_the_default_is_no_name(registry):
         lambda cluster, **_: cluster.sync([CONFIG]),
         lambda cluster, **_: cluster.apply(CONFIG),
         lambda cluster, **_: cluster.apply(CONFIG, manager="own"),
-        lambda external, **_: external.create_once("id", str),
     ],
-    ids=["sync", "apply", "apply with a manager", "external"],
+    ids=["sync", "apply", "apply with a manager"],
 )
 @pytest.mark.parametrize("is_async", [True, False])
 def test_a_call_in_a_helper_fails_before_it_writes(event_injector, registry, write, is_async):
