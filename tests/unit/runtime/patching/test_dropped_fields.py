@@ -205,20 +205,39 @@ def assign_model(patch):
     patch.status = Status(volume="vol-1")
 
 
-def announce_in_the_patch(meta, patch):
-    conditions = [{"type": "Ready", "status": "True"}]
-    patch.status.update(phase="Pending", volume="vol-1", conditions=conditions, observedGeneration=meta["generation"])
-
-
-@pytest.mark.parametrize("reconcile", [edit_model, assign_model, announce_in_the_patch])
+@pytest.mark.parametrize("reconcile", [edit_model, assign_model])
 @pytest.mark.parametrize("has_subresource", [True, False])
-def test_the_other_fields_are_stored_without_a_sign_of_success(event_injector, registry, reconcile, has_subresource):
+def test_the_other_fields_are_stored(event_injector, registry, reconcile, has_subresource):
     opkit.reconcile(SHOPS, registry=registry)(reconcile)
     op = event_injector(registry)
     shop = add_shop(op, version(has_subresource=has_subresource))
     op.advance(60)
     (call,) = op.calls()
     assert "drops status.volume" in str(call.error) and op.get(shop).status == {"phase": "Pending"}
+
+
+@pytest.mark.parametrize("way", ["conditions", "patch"])
+@pytest.mark.parametrize("has_subresource", [True, False])
+def test_a_condition_still_guards_an_action(event_injector, registry, way, has_subresource):
+    volumes = []
+
+    @opkit.reconcile(SHOPS, registry=registry)
+    def reconcile(status, patch, conditions):
+        if not any(condition["type"] == "Provisioned" for condition in status.get("conditions", ())):
+            volumes.append(None)
+        patch.status["volume"] = "vol-1"
+        if way == "patch":
+            patch.status["conditions"] = [{"type": type_, "status": "True"} for type_ in ("Provisioned", "Ready")]
+        else:
+            conditions.set("Provisioned", True, "Created")
+            conditions.set("Ready", True, "Created")
+        return opkit.success(requeue_after=60)
+
+    op = event_injector(registry)
+    shop = add_shop(op, version(has_subresource=has_subresource))
+    op.advance(600)
+    assert (len(volumes), was_ever_ready(op)) == (1, False)
+    assert "drops status.volume" in ready(op.get(shop))["message"]
 
 
 @pytest.mark.parametrize("other", ["handler", "rejection", "outage"])
