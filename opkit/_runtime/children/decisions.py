@@ -202,7 +202,7 @@ class PruneContext:
     is_referred_to: bool = False
     """Whether a references function names the object for its owner."""
     is_retained_by_policy: bool = False
-    """Whether its `helm.sh/resource-policy` retains it, although no `sync` has recorded that."""
+    """Whether its `helm.sh/resource-policy` retains it."""
     is_orphan_deletion: bool = False
     may_be_shared: bool = False
     """Whether another operator with the default name may want the object."""
@@ -216,9 +216,11 @@ def decide_prune(marks: Marks, context: PruneContext) -> PruneAction:
     """Decide on an object that is not listed."""
     if context.is_exempt or marks.controller is not Relation.OWNER or marks.synced_for is Relation.NONE:
         return PruneAction.IGNORE
+    is_in_group = context.group is None or marks.group in (context.group, obsolete_label_value(context.group))
+    if marks.keep == RETAINED and context.is_retained_by_policy and is_in_group and not context.other_controllers:
+        return PruneAction.RELEASE  # its handler does not know that it stays, and may wait for it to go
     if marks.keep is not None:  # in any group, because its own may never be synced again
         return PruneAction.RELEASE if marks.has_reference else PruneAction.IGNORE
-    is_in_group = context.group is None or marks.group in (context.group, obsolete_label_value(context.group))
     if not is_in_group or context.other_controllers:
         return PruneAction.IGNORE
     may_be_shared = context.may_be_shared and not context.is_only_operator

@@ -15,6 +15,7 @@ from opkit._runtime.cache.store import Change, ChangeType, Store
 from opkit._runtime.children.keeping import is_on_record, may_be_at_risk, needed_changes, owners_of, presumed_owner
 from opkit._runtime.children.marks import Marks, read_marks
 from opkit._runtime.children.reports import describe
+from opkit._runtime.children.retention import is_retained_by_policy
 from opkit._runtime.children.state import ChildrenState
 from opkit._runtime.resource.selection import ControllerSelector
 from opkit._runtime.writer.writer import Writer, version_of
@@ -125,7 +126,10 @@ class Keeper:
         owner = {**named, "metadata": {**metadata(stored or presumed_owner(child)), **metadata(named)}}
         operator, manager = self.state.author.operator, self.selector.field_manager
         marks = read_marks(child, operator, owner, manager, recognizes_clones=True)
-        return marks, needed_changes(child, owner, marks, self.state, is_cached=is_cached)
+        has_policy = stored is not None and is_retained_by_policy(self.resource.current, child, stored)
+        return marks, needed_changes(
+            child, owner, marks, self.state, is_cached=is_cached, has_retaining_policy=has_policy
+        )
 
     async def _read_owner(self, named: Raw) -> Raw | None:
         """Read an unselected owner, whose labels show whether Argo CD would prune its released child."""

@@ -7,12 +7,21 @@ from opkit._core.api.resource import Resource
 from opkit._core.api.tool_marks import APPLY_SET_LABEL, LEFT_OUT
 from opkit._runtime.children.decisions import PruneAction
 from opkit._runtime.children.inherited import with_repairs
-from opkit._runtime.children.marks import Marks, Relation, is_set_by_user, named_owner, origin_of, recorded_owner
+from opkit._runtime.children.marks import (
+    RETAINED,
+    Marks,
+    Relation,
+    is_set_by_user,
+    named_owner,
+    origin_of,
+    recorded_owner,
+)
 from opkit._runtime.children.ownership import detaching_changes
+from opkit._runtime.children.retention import HELM_POLICY_ANNOTATION
 from opkit._runtime.children.state import ChildrenState
 from opkit._runtime.writer.field_managers import applied_by, managers_of, owner_path
 
-_SIGNS = (("annotations", KEEP_ANNOTATION), *LEFT_OUT)
+_SIGNS = (("annotations", KEEP_ANNOTATION), ("annotations", HELM_POLICY_ANNOTATION), *LEFT_OUT)
 
 
 def may_be_at_risk(child: Raw) -> bool:
@@ -46,13 +55,22 @@ def is_on_record(marks: Marks, operator: str) -> bool:
     return marks.synced_for in (Relation.OWNER, Relation.PREDECESSOR) or (is_attached and marks.has_reference)
 
 
-def needed_changes(child: Raw, owner: Raw, marks: Marks, state: ChildrenState, *, is_cached: bool) -> Raw:
+def needed_changes(
+    child: Raw, owner: Raw, marks: Marks, state: ChildrenState, *, is_cached: bool, has_retaining_policy: bool
+) -> Raw:
     """Return the merge patch of a child's metadata, if it needs one. For a cached child, that is only a proposal."""
     changes = {}
     if marks.keep is not None and marks.has_reference and not is_deleting(child):
         changes = _releasing_changes(child, owner, marks, state.author.operator)
     elif marks.installation not in (None, state.author.installation):
         return {}  # that installation may undo a repair
+    elif has_retaining_policy and _is_attached_by_sync(marks) and not is_deleting(child):
+        others = [other for other in references_of(child) if other["uid"] != identity(owner)]
+        changes = {
+            "ownerReferences": others or None,
+            "labels": {OWNER_LABEL: identity(owner)},
+            "annotations": {KEEP_ANNOTATION: RETAINED},
+        }
     if is_set_by_user(marks.keep) and not is_deleting(child):
         remaining = changes.get("ownerReferences", references_of(child)) or ()
         foreign = [other for other in remaining if not _is_written_by(state.author.operator, child, other)]
@@ -61,6 +79,10 @@ def needed_changes(child: Raw, owner: Raw, marks: Marks, state: ChildrenState, *
         if len(foreign) < len(remaining):
             changes["ownerReferences"] = foreign or None
     return with_repairs(changes, child, owner, state.finalizers.stuck(child, owner))
+
+
+def _is_attached_by_sync(marks: Marks) -> bool:
+    return marks.has_reference and marks.group is not None and marks.synced_for is Relation.OWNER
 
 
 def _is_written_by(operator: str, child: Raw, reference: Raw) -> bool:

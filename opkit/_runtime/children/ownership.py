@@ -218,7 +218,7 @@ def detaching_changes(live: Raw, owner: Raw, action: PruneAction, marks: Marks) 
     if marks.has_reference:
         changes["ownerReferences"] = [other for other in references_of(live) if other["uid"] != identity(owner)] or None
     if action is PruneAction.RELEASE:
-        changes["annotations"] = {KEEP_ANNOTATION: RELEASED if marks.keep is None else marks.keep}
+        changes["annotations"] = {KEEP_ANNOTATION: RELEASED if marks.keep in (None, RETAINED) else marks.keep}
         if marks.provenance is not None:
             changes["annotations"][PROVENANCE_ANNOTATION] = str(marks.provenance._replace(uid=""))
             changes["annotations"][OWNER_KIND_ANNOTATION] = qualified_kind(owner)

@@ -223,7 +223,7 @@ class ChildSync:
         if await self._has_retaining_policy(listed, resource, manifest):
             listed = listed._replace(is_retained=True)
             self._synced.retention.implied.update(containers_of(_key_of(resource, manifest)).values())
-        elif has_keep_policy(manifest):
+        elif has_keep_policy(manifest) and not listed.propagation:  # there, it must still prevent a replacement
             # A stored copy would retain the child once the owner has lost the annotation.
             del meta["annotations"][HELM_POLICY_ANNOTATION]
         ownership = self._ownership(listed, manifest, resource, label, adopt)

@@ -153,3 +153,38 @@ def test_the_namespace_of_the_child_is_retained_too(op, sync, end):
     end()
     assert op.exists(*SECRET, "team")
     assert not any(call.error for call in op.calls())
+
+
+def test_a_users_annotation_needs_no_successful_run(op, sync):
+    sync(secret({}))
+    sync("not a manifest")
+    op.modify(SECRET, {"metadata": {"annotations": KEEP}})
+    op.advance(3)
+    op.delete(APP)
+    op.advance(60)
+    assert (op.exists(APP), op.exists(SECRET)) == (False, True)
+
+
+def test_a_finalizer_does_not_wait_for_the_child(event_injector, registry):
+    @opkit.reconcile(APPS, owns=["secrets"], registry=registry)
+    async def reconcile(cluster):
+        await cluster.sync([secret()])
+
+    @opkit.finalizer(APPS, name="example.com/tear-down", registry=registry)
+    async def tear_down(secondary, cluster):
+        await cluster.sync([])
+        return opkit.success(requeue_after=5 if secondary("secrets") else None)
+
+    op = event_injector(registry)
+    op.add(*APP, spec={})
+    op.settle()
+    op.delete(APP)
+    op.advance(60)
+    assert (op.exists(APP), op.exists(SECRET)) == (False, True)
+
+
+def test_a_child_with_a_copy_is_not_recreated(op, sync):
+    op.modify(APP, {"metadata": {"annotations": KEEP}})
+    for value in ("AAAA", "BBBB"):
+        sync(opkit.recreate({**secret(), "immutable": True, "data": {"key": value}}))
+    assert op.get(SECRET)["data"] == {"key": "AAAA"}
