@@ -264,8 +264,9 @@ class Secondaries:
 
     def may_be_deleted(self, uid: str) -> bool:
         """Return whether a watch suggests that the deletion of a reconciled object has begun during its run."""
+        self._scheduler.require_read_if_lost_child(uid)
         cached = self._store.get(uid)
-        return self._scheduler.take_lost_child(uid) or cached is None or is_deleting(cached)
+        return cached is None or is_deleting(cached) or self._store.freshness.is_outdated(cached)
 
     def check_complete(self, primary: Raw) -> None:
         """Raise `NotSynced` if `secondary()` has left out a forbidden namespace in this call for a primary object."""
@@ -521,7 +522,9 @@ class Secondaries:
         partial = {id(raw) for reader, raw in ranked if reader.options.metadata_only}
         narrowed = _narrowed(list(found.values()), primary, child, namespace)
         if child is _ALL or (child and not narrowed):
-            self._note_read(primary, readers, Query(namespace, None if child is _ALL else child), narrowed)
+            query = Query(namespace, None if child is _ALL else child)
+            _check_watched(readers, primary, query)
+            self._note_read(primary, readers, query, narrowed)
             self._note_omissions(primary, handler, readers if namespace is None else ())
         # `to_builtins` is the fastest deep copy of plain JSON.
         return [(MetadataBody if id(raw) in partial else Body).taking(msgspec.to_builtins(raw)) for raw in narrowed]
@@ -645,6 +648,14 @@ def _not_watched(
         return LookupError(f"{controller} watches no secondary resources; name them in owns=[...]")
     shown = resource.__name__ if isinstance(resource, type) else repr(resource)
     return LookupError(f"{controller} does not watch {shown} as secondary; it watches: {', '.join(watched)}")
+
+
+def _check_watched(readers: list[ObjectReader], primary: Raw, query: Query) -> None:
+    """Raise `NotSynced` if a result may lack an object, because a reference names an unwatched namespace."""
+    for reader in readers:
+        reader.check_watched(primary, query.namespace, query.name)
+        for link in _chain_of(reader.via):
+            link.check_watched(primary, None, None)
 
 
 def _chain_of(reader: ObjectReader | None) -> list[ObjectReader]:

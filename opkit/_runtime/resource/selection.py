@@ -187,7 +187,7 @@ class Selection:
             await finalizer_list.take_over(
                 self._writer,
                 self._resource.current,
-                await self._writer.get_live(self._resource.current, raw),  # the cache has no managedFields
+                await self._writer.get_or_list(self._resource.current, raw),  # the cache has no managedFields
                 lambda live: self._unclaimed(live) if self.is_selected(live) else [],
                 manager,
             )
@@ -202,7 +202,7 @@ class Selection:
         """Return the finalizers to call for an unselected object from `store`. Raises `ApiError`."""
         uid = identity(raw)
         try:
-            live = await self._writer.get_live(self._resource.current, raw)  # the cache has no managedFields
+            live = await self._writer.get_or_list(self._resource.current, raw)  # the cache has no managedFields
         except ObjectGone:
             return []
         names = [name for name in self._present(live) if not self._is_claimed_elsewhere(live, name)]

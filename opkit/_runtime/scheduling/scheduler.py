@@ -145,11 +145,12 @@ class Scheduler:
         if uid in self._selector.store:
             self._lost_child.add(uid)
 
-    def take_lost_child(self, uid: str) -> bool:
-        """Return whether an object has lost a child since the last call. The caller must then read the object."""
-        has_lost = uid in self._lost_child
-        self._lost_child.discard(uid)
-        return has_lost
+    def require_read_if_lost_child(self, uid: str) -> None:
+        """Mark an object as outdated after `note_lost_child`. Earlier, the response to a write could undo that."""
+        if uid in self._lost_child:
+            self._lost_child.remove(uid)
+            if (raw := self._selector.store.get(uid)) is not None:
+                self._selector.store.require(metadata(raw)["name"], metadata(raw).get("namespace"), UNKNOWN)
 
     def schedule_named(
         self, name: str, namespace: str | None, after: float, trigger: Trigger, by: str | None = None
@@ -197,9 +198,7 @@ class Scheduler:
         """Record the start of a reconcile, whose writes pass its priority on to the reconciles that they trigger."""
         if self._predicates.unreconciled:
             self._predicates.seen(request.key)
-        # Only now, because the response to an earlier run's write may be older than the deletion.
-        if self.take_lost_child(request.key) and (raw := self._selector.store.get(request.key)) is not None:
-            self._selector.store.require(metadata(raw)["name"], metadata(raw).get("namespace"), UNKNOWN)
+        self.require_read_if_lost_child(request.key)
         self._low_runs.note_start((self.full_name, request.key), is_low=request.low_priority)
 
     def is_running(self, uid: str) -> bool:
@@ -238,9 +237,6 @@ class SharedScheduler(Scheduler):
 
     def schedule_for_late_error(self, uid: str) -> None:
         """Do nothing, because a worker reads the object before each run, or after an earlier attempt."""
-
-    def note_lost_child(self, uid: str) -> None:
-        """Do nothing, because the object is read before each run."""
 
     def wait_for_sync(self, uid: str, lists: AwaitedLists | None) -> None:
         """Do nothing, because a worker lists the secondary objects from the API server."""

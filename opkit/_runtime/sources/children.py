@@ -7,13 +7,13 @@ was restored, cloned, orphaned, released, or retained for a former owner.
 
 from collections.abc import Iterable
 
-from opkit._core.api.body import Raw, identity, metadata
+from opkit._core.api.body import Raw, identity, is_deleting, metadata
 from opkit._core.api.children import annotation_of
 from opkit._core.api.marks import KEEP_ANNOTATION
 from opkit._core.api.resource import TrackedResource
-from opkit._runtime.cache.store import Change, Store
+from opkit._runtime.cache.store import Change, ChangeType, Store
 from opkit._runtime.children.decisions import is_own, is_released
-from opkit._runtime.children.marks import RETAINED, is_cross_namespace, read_marks
+from opkit._runtime.children.marks import RETAINED, Relation, is_cross_namespace, owner_in_origin, read_marks
 from opkit._runtime.sources.relations import Concerned, PrimaryIndex
 from opkit._runtime.sources.secondary import Key, Lookup, name_of, owners
 
@@ -33,11 +33,15 @@ class Children(PrimaryIndex):
     ) -> None:
         super().__init__(resource, store, owners(owner, cross_namespace=crosses_namespaces))
         self._is_triggered_by_released = is_triggered_by_released
+        self._owner = owner
         self._operator = operator
         self._crosses_namespaces = crosses_namespaces
 
     def update(self, change: Change) -> Concerned:
         concerned = super().update(change)
+        if change.type is ChangeType.DELETED:  # a read by name may have returned it to any of these
+            owner = owner_in_origin(change.body, self._owner.current)
+            return [(seen_as, {*keys, owner} if owner else keys) for seen_as, keys in concerned]
         if self._is_triggered_by_released or annotation_of(change.body, KEEP_ANNOTATION) in (None, RETAINED):
             return concerned
         return [(seen_as, [key for key in keys if isinstance(key, str)]) for seen_as, keys in concerned]
@@ -78,4 +82,6 @@ class Children(PrimaryIndex):
         if is_outside and not self._crosses_namespaces:
             return False
         marks = read_marks(raw, self._operator, owner, recognizes_clones=True)
+        if is_deleting(raw) or (marks.controller is Relation.PREDECESSOR and marks.synced_for is Relation.NONE):
+            return False  # it goes with a former owner, and would keep the handler from creating its own
         return is_own(marks, is_cross_namespace=is_outside) and (with_released or not is_released(marks))

@@ -8,7 +8,7 @@ have their own filters, and no default filters (see rule 2.18 in the specificati
 from collections.abc import Callable, Collection, Iterable
 
 from opkit._core.api.body import Raw, is_deleting
-from opkit._core.api.owner_references import references_of
+from opkit._core.api.owner_references import reference_to
 from opkit._core.api.resource import Resource
 from opkit._core.bounded_dict import BoundedDict
 from opkit._runtime.cache.predicates import PredicateChain
@@ -108,10 +108,9 @@ class Dependents:
         return self._kopf_state.is_only_change(change.body, change.old)
 
     def _trigger(self, primaries: Iterable[Key], source: Name, change: Change | None) -> None:
-        may_be_collected = self.owner is not None and (change is None or _may_follow_owners_deletion(change))
         uids = (key if isinstance(key, str) else self._scheduler.uid_of(key[1], key[0]) for key in primaries)
         for uid in dict.fromkeys(filter(None, uids)):
-            if may_be_collected:
+            if change is None or _may_follow_deletion(change, uid):
                 self._scheduler.note_lost_child(uid)
             self._scheduler.schedule_for_secondary(uid, self.resource.kind, *source, change)
 
@@ -162,7 +161,8 @@ class Dependents:
         return self._scheduler.uid_of(key[1], key[0]) == written_by[1]
 
 
-def _may_follow_owners_deletion(change: Change) -> bool:
-    """Return whether a child was deleted or orphaned, as the garbage collector would do."""
-    is_orphaned = change.old is not None and len(references_of(change.body)) < len(references_of(change.old))
-    return is_orphaned or change.type is ChangeType.DELETED or is_deleting(change.body)
+def _may_follow_deletion(change: Change, owner: str) -> bool:
+    """Return whether an object was deleted or orphaned, as the garbage collector would do for the owner with a UID."""
+    is_going = change.type is ChangeType.DELETED or is_deleting(change.body)
+    was_child = reference_to(change.old or change.body, owner) is not None
+    return was_child and (is_going or reference_to(change.body, owner) is None)

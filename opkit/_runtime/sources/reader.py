@@ -122,7 +122,6 @@ class SecondaryReader:
         uid, kind = identity(primary), self.resource.kind_name
         if self._referenced is not None:
             self._referenced.check(primary)
-            self._check_watched(primary, namespace, name)
         if uid in self._unknown:
             raise NotSynced(
                 f"a write to {kind} failed with an unknown outcome; they are listed again before the next reconcile"
@@ -147,12 +146,11 @@ class SecondaryReader:
     def _attached(self, found: list[Raw], primary: Raw) -> list[Raw]:
         return found if self._children is None else self._children.attached(found, primary)
 
-    def _check_watched(self, primary: Raw, namespace: str | None, name: str | None) -> None:
+    def check_watched(self, primary: Raw, namespace: str | None, name: str | None) -> None:
         """Raise `NotSynced` if a read asks for a referenced object that may exist in an unwatched namespace."""
-        scopes, references = self._scopes(metadata(primary).get("namespace")), self._references(primary)
-        if None in scopes:
+        if self._referenced is None or None in (scopes := self._scopes(metadata(primary).get("namespace"))):
             return
-        for needed in sorted(references.namespaces_for(name) - scopes, key=str):
+        for needed in sorted(self._references(primary).namespaces_for(name) - scopes, key=str):
             if needed is not None and namespace in (None, needed) and not self._progress.is_missing(needed):
                 raise NotSynced(
                     f"{self.resource.kind_name} in namespace {needed} can't be read, because the operator does not "

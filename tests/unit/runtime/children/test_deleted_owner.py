@@ -78,3 +78,25 @@ def test_a_failed_read_of_the_owner_is_repeated(op):
     assert not op.exists(CHILD)
     op.advance(30)
     assert op.exists(CHILD)
+
+
+@pytest.mark.parametrize("seconds", [0, 3], ids=["between runs", "during a run"])
+def test_referenced_children_that_are_created_at_once(event_injector, registry, seconds):
+    opkit.references("configmaps", of=APPS, registry=registry)(lambda: ["first", "second"])
+
+    @opkit.reconcile(*APPS, registry=registry)
+    async def reconcile(body, secondary, cluster):
+        await asyncio.sleep(seconds)
+        missing = [name for name in ("first", "second") if not secondary("configmaps", name)]
+        children = [{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}} for name in missing]
+        await asyncio.gather(*(cluster.create(child, owner=body) for child in children))
+
+    op = event_injector(registry)
+    app = op.add("apps", "a", spec={})
+    op.settle()
+    op.trigger(app)
+    op.advance(1)
+    op.watch("apps").hold()
+    op.delete(app)
+    op.advance(10)
+    assert len(op.writes(("configmaps", "first"))) == len(op.writes(("configmaps", "second"))) == 1

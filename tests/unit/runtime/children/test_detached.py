@@ -245,3 +245,30 @@ def test_a_cleanup_does_not_see_a_child_that_the_user_keeps(event_injector, regi
     op.advance(60)
     assert seen == [None, None]
     assert op.exists(LOGIN)
+
+
+@pytest.mark.parametrize("verb", ["create", "apply"])
+def test_a_recreated_owner_replaces_the_child_that_goes_with_the_former_one(event_injector, registry, verb):
+    @opkit.reconcile(*APPS, owns=["configmaps"], registry=registry)
+    async def reconcile(body, secondary, cluster):
+        if not by_name(secondary):
+            await getattr(cluster, verb)(manifest("login", owner=body.uid), owner=body)
+
+    op = event_injector(registry, collect_garbage=False)
+    former = op.add("apps", "a", spec={})
+    op.settle()
+    op.delete(former)
+    app = op.add("apps", "a", spec={})
+    op.advance(1)
+    op.delete(LOGIN)
+    op.advance(60)
+    assert op.get(LOGIN)["data"] == {"owner": op.get(app).uid}
+
+
+def test_the_deletion_of_a_released_child_triggers_a_run(event_injector, registry):
+    declare(registry)
+    op = event_injector(registry)
+    detach(op, "released")
+    op.settle()
+    op.delete(LOGIN)
+    assert password(op) == "secret-1"

@@ -189,7 +189,7 @@ def unselected(event_injector, registry):
 def test_the_cleanup_waits_while_an_unselected_object_cannot_be_read(event_injector, registry):
     cleaned = declare(registry)
     op, bucket = unselected(event_injector, registry)
-    op.fail("get", "buckets").times(2, status=403)
+    op.fail("get", "buckets").times(2, status=500)
     op.delete(bucket)
     op.drain()
     assert (cleaned, op.exists(bucket)) == ([], True)
@@ -247,7 +247,7 @@ def test_a_failed_takeover_of_a_restored_finalizer_is_repeated(event_injector, r
 def test_a_forbidden_takeover_is_logged_and_does_not_stop_the_reconcile(event_injector, registry, outcomes, caplog):
     declare(registry)
     op = event_injector(registry)
-    op.fail("get", "buckets").times(100, status=403)
+    op.fail("patch", "buckets").times(100, status=403)
     op.add("buckets", "a", labels=RED, finalizers=[CLEANUP])
     op.settle()
     assert outcomes(op) == ["success"]
@@ -334,3 +334,19 @@ def test_unselected_objects_are_cleaned_up_once_after_their_shards_have_moved(re
         group.delete(bucket)
     group.advance(60)
     assert (sorted(cleaned), group.list("buckets")) == (names, [])
+
+
+def test_an_unselected_object_is_cleaned_up_without_the_permission_to_get_it(event_injector, registry):
+    opkit.reconcile("shops.v1.example.com", label_selector="managed", registry=registry)(lambda: None)
+
+    @opkit.finalizer("shops.v1.example.com", name="example.com/clean", registry=registry)
+    def clean(): ...
+
+    op = event_injector(registry)
+    op.fail("get", "shops").times(1000, status=403)
+    shop = op.add("shops", "shop", labels={"managed": "yes"}, spec={})
+    op.settle()
+    op.modify(shop, {"metadata": {"labels": {"managed": None}}})
+    op.delete(shop)
+    op.advance(60)
+    assert (op.exists(shop), len(op.calls("clean"))) == (False, 1)

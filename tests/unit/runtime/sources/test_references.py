@@ -133,6 +133,24 @@ def test_other_reads_work_beside_a_reference_to_an_unwatched_namespace(event_inj
 
 
 @pytest.mark.rule("13.11")
+@pytest.mark.parametrize("name", ["x", "missing"])
+def test_a_chain_through_an_unwatched_namespace_shows_only_what_it_finds(event_injector, registry, name):
+    opkit.references("configmaps", of=APPS, registry=registry)(lambda: ["local", ("platform", "defaults")])
+    opkit.references("secrets", of="configmaps", registry=registry)(lambda: "x")
+
+    @opkit.reconcile(*APPS, registry=registry)
+    def reconcile(secondary):
+        secondary("secrets", name)
+
+    op = event_injector(registry, namespaces=["default"])
+    op.add("configmaps", "local")
+    op.add("secrets", "x")
+    op.add("apps", "a", spec={})
+    op.drain()
+    assert isinstance(op.calls()[-1].error, opkit.NotSynced) == (name == "missing")
+
+
+@pytest.mark.rule("13.11")
 @pytest.mark.parametrize("pattern", ["team-*", "team-b"])
 def test_a_missing_namespace_that_would_be_watched_is_empty(event_injector, reader, pattern):
     op = event_injector(reader, namespaces=["default", pattern])
