@@ -254,7 +254,8 @@ class SecondaryReader:
         where = "" if None in unsynced else f" in namespace {min(unsynced, key=str)}"
         error = NotSynced(
             f"{self.resource.kind_name}{where} have not been listed, or the last list failed; if this persists, check "
-            "the log for the watch error and that the operator has the RBAC permissions list and watch"
+            "the log for the watch error, that the operator has the RBAC permissions list and watch, and that the API "
+            "version is served"
         )
         progress = self._progress
         if self._denied or progress.denied >= progress.scopes:
