@@ -5,8 +5,6 @@ A child is *detached* if `cluster.sync` would treat it as the owner's, although 
 was restored, cloned, orphaned, released, or retained for a former owner.
 """
 
-from collections.abc import Iterable
-
 from opkit._core.api.body import Raw, identity, is_deleting, metadata
 from opkit._core.api.children import annotation_of
 from opkit._core.api.marks import KEEP_ANNOTATION
@@ -50,16 +48,24 @@ class Children(PrimaryIndex):
         return tuple(dict.fromkeys([*self.related(raw), name_of(raw)]))
 
     def keys_of(self, primary: Raw, lookup: Lookup | None = None) -> tuple[Key, ...]:
-        keys = super().keys_of(primary)
-        return keys if lookup is None else (*keys, self._place_of(lookup, primary))
+        return (identity(primary),)
 
-    def cached(self, primary: Raw, lookup: Lookup | None = None) -> list[Raw]:
-        found = super().cached(primary, lookup)
-        if lookup is not None:
-            namespace, name = self._place_of(lookup, primary)
-            if (named := self.store.find(name, namespace)) is not None and identity(named) not in map(identity, found):
-                found.append(named)
-        return found
+    def count(self, uid: str) -> int:
+        """Return the number of an owner's cached children."""
+        return len(self._uids.get(uid, ()))
+
+    def detached_keys(self, owner: Raw, lookup: Lookup | None) -> list[Key]:
+        """Return the keys under which an owner's detached children are found, among other objects."""
+        return [name_of(owner)] if lookup is None else [name_of(owner), self._place_of(lookup, owner)]
+
+    def cached_candidates(self, owner: Raw, lookup: Lookup | None) -> list[Raw]:
+        """Return the cached objects that may be detached children of an owner."""
+        named = self._uids.get(name_of(owner), ())
+        if lookup is None:
+            attached = self._uids.get(identity(owner), ())
+            return self._among([uid for uid in named if uid not in attached], None)
+        namespace, name = self._place_of(lookup, owner)
+        return [*self._among(named, lookup), *filter(None, [self.store.find(name, namespace)])]
 
     def _place_of(self, lookup: Lookup, owner: Raw) -> tuple[str | None, str]:
         """Return where to look for a child whose `opkit/origin` is missing, or names another namespace."""
@@ -67,19 +73,10 @@ class Children(PrimaryIndex):
             return None, lookup.name
         return lookup.namespace or metadata(owner).get("namespace"), lookup.name
 
-    def attached(self, found: Iterable[Raw], owner: Raw) -> list[Raw]:
-        """Return those of these objects that have an owner's UID."""
-        uid = identity(owner)
-        return [raw for raw in found if uid in self.related(raw)]
-
-    def own(self, found: Iterable[Raw], owner: Raw, *, with_released: bool) -> list[Raw]:
-        """Return those of these objects that are an owner's children, attached or not."""
-        uid = identity(owner)
-        return [raw for raw in found if uid in self.related(raw) or self._is_detached(raw, owner, with_released)]
-
-    def _is_detached(self, raw: Raw, owner: Raw, with_released: bool) -> bool:
+    def is_detached(self, raw: Raw, owner: Raw, *, with_released: bool) -> bool:
+        """Return whether an object is a detached child of an owner."""
         is_outside = is_cross_namespace(owner, raw)
-        if is_outside and not self._crosses_namespaces:
+        if (is_outside and not self._crosses_namespaces) or identity(owner) in self.related(raw):
             return False
         marks = read_marks(raw, self._operator, owner, recognizes_clones=True)
         if is_deleting(raw) or (marks.controller is Relation.PREDECESSOR and marks.synced_for is Relation.NONE):

@@ -17,6 +17,7 @@ from opkit._runtime.cache.progress import Scope, WatchProgress
 from opkit._runtime.cache.store import Store
 from opkit._runtime.observers.observer import Write
 from opkit._runtime.scheduling.sync_waits import WatchKey
+from opkit._runtime.sources.children import Children
 from opkit._runtime.sources.dependents import Dependents
 from opkit._runtime.sources.overlay import Overlay
 from opkit._runtime.sources.reader import SecondaryReader, both_selectors
@@ -138,6 +139,11 @@ class LiveReader(SecondaryReader):
             return self._merge(snapshot, [], primary, lookup)
         return super()._read_known(primary, required, lookup)
 
+    def _candidates(self, children: Children, owner: Raw, lookup: Lookup | None) -> list[Raw]:
+        if (snapshot := self._snapshots.get(identity(owner))) is not None:
+            return snapshot.merge([], children.detached_keys(owner, lookup), lookup)
+        return super()._candidates(children, owner, lookup)
+
     def _denied_lists(self, primary: Raw) -> set[Scope]:
         return self._denied_for.get(identity(primary), set())
 
@@ -171,7 +177,7 @@ class WatchingLiveReader(LiveReader):
         is_list_costly = labels == GROUP_LABEL and not is_refreshed and len(self._children or ()) > _FEW_CHILDREN
         if is_list_costly and is_reconcile and self._is_triggered_by_children(primary):
             await SecondaryReader.refresh(self, primary)  # lists only what may be stale, as after a failover
-            return self._attached(self._merge(self._overlay, self._relation.cached(primary), primary, None), primary)
+            return self._merge(self._overlay, self._relation.cached(primary), primary, None)
         return await super().children(primary, labels, is_refreshed=is_refreshed, is_reconcile=is_reconcile)
 
     def _is_triggered_by_children(self, primary: Raw) -> bool:

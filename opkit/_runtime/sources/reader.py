@@ -133,9 +133,9 @@ class SecondaryReader:
             lookup = Lookup(name, namespace if self.resource.namespaced else None)
         found = self._read_known(primary, [namespace] if is_narrowed else None, lookup)
         if with_detached and self._children is not None:
-            found = self._children.own(found, primary, with_released=name is not None)
-        else:
-            found = self._attached(found, primary)
+            for raw in self._candidates(self._children, primary, lookup):
+                if self._children.is_detached(raw, primary, with_released=name is not None):
+                    found.append(raw)
         if denied:
             # The last known objects of a forbidden namespace may be outdated, but must not look deleted.
             needed = {namespace} if is_narrowed else {metadata(raw).get("namespace") for raw in found}
@@ -143,8 +143,12 @@ class SecondaryReader:
                 raise self._forbidden_error(needed & denied)
         return found
 
-    def _attached(self, found: list[Raw], primary: Raw) -> list[Raw]:
-        return found if self._children is None else self._children.attached(found, primary)
+    def _candidates(self, children: Children, owner: Raw, lookup: Lookup | None) -> list[Raw]:
+        """Return the known objects that may be detached children of an owner."""
+        found = children.cached_candidates(owner, lookup)
+        if self._overlay.is_empty():
+            return found
+        return self._overlay.merge(found, children.detached_keys(owner, lookup), lookup)
 
     def check_watched(self, primary: Raw, namespace: str | None, name: str | None) -> None:
         """Raise `NotSynced` if a read asks for a referenced object that may exist in an unwatched namespace."""
@@ -290,7 +294,7 @@ class SecondaryReader:
         A child that the cache lacks triggers another reconcile when it arrives. Raises `NotSynced` or `ApiError`.
         """
         # A namespace that can't be listed must not keep the children in the others from being pruned.
-        return self._attached(self._read_known(primary, [] if self._dependents.crosses_namespaces else None), primary)
+        return self._read_known(primary, [] if self._dependents.crosses_namespaces else None)
 
     def count(self, uid: str) -> int | None:
         """Return the number of an owner's children, or `None` unless the cache has all that `children` would return."""
@@ -298,8 +302,6 @@ class SecondaryReader:
         return self._children.count(uid) if is_complete and self._children is not None else None
 
     def _belonging(self, raw: Raw, primary: Raw) -> Iterable[Raw]:
-        if self._children is not None:
-            return self._children.attached([raw], primary)
         namespace, name = name_of(raw)
         keys = self._relation.keys_of(primary, Lookup(name, namespace))
         if set(keys).isdisjoint(self._relation.lookup_keys(raw)):
@@ -307,9 +309,9 @@ class SecondaryReader:
         return self._references(primary).narrow([raw])
 
     def _may_be_read(self, raw: Raw, primary: Raw) -> bool:
-        if self._children is not None:
-            return bool(self._children.own([raw], primary, with_released=True))
-        return bool(self._belonging(raw, primary))
+        if self._belonging(raw, primary):
+            return True
+        return self._children is not None and self._children.is_detached(raw, primary, with_released=True)
 
     def includes(self, raw: Raw, primary: Raw) -> bool:
         """Return whether an object is watched as one of a primary object's secondary objects."""

@@ -7,7 +7,7 @@ from opkit._core.api.body import Raw, identity, metadata, reference
 from opkit._core.api.resource import TrackedResource
 from opkit._logging import get_logger
 from opkit._runtime.cache.store import Change, ChangeType, Store
-from opkit._runtime.sources.secondary import Key, Lookup, Name, Relate
+from opkit._runtime.sources.secondary import Key, Lookup, Name, Relate, name_of
 
 logger = get_logger("opkit.secondary")
 
@@ -65,7 +65,7 @@ class Relation(abc.ABC):
 
 
 class PrimaryIndex(Relation):
-    """Index secondary objects by the primary objects that they name, through owner references or a mapper."""
+    """Index secondary objects by the primary objects that they name, as the result of a mapper does."""
 
     def __init__(self, resource: TrackedResource, store: Store, relate: Relate) -> None:
         super().__init__(resource, store, relate)
@@ -114,25 +114,16 @@ class PrimaryIndex(Relation):
         return self.related(raw)
 
     def keys_of(self, primary: Raw, lookup: Lookup | None = None) -> tuple[Key, ...]:
-        meta = metadata(primary)
-        return str(meta.get("uid")), (meta.get("namespace"), str(meta.get("name")))
+        return (name_of(primary),)
 
     def cached(self, primary: Raw, lookup: Lookup | None = None) -> list[Raw]:
-        by_uid, by_name = (self._uids.get(key, ()) for key in self.keys_of(primary))
-        return [
-            *self._among(by_uid, lookup),
-            *(raw for raw in self._among(by_name, lookup) if identity(raw) not in by_uid),
-        ]
+        return self._among(self._uids.get(self.keys_of(primary)[0], ()), lookup)
 
     def _among(self, uids: Collection[str], lookup: Lookup | None) -> list[Raw]:
         if lookup is not None and len(uids) > 1 and len(namespaces := self._namespaces_with(lookup)) < len(uids):
             names = self.store.names()
             uids = [uid for namespace in namespaces if (uid := names.get((namespace, lookup.name), "")) in uids]
         return list(filter(None, map(self.store.get, uids)))
-
-    def count(self, uid: str) -> int:
-        """Return the number of an owner's cached children."""
-        return len(self._uids.get(uid, ()))
 
     def __len__(self) -> int:
         """Return the number of secondary objects that have a primary object."""

@@ -396,7 +396,7 @@ def test_child_written_by_one_controller_triggers_the_other(event_injector, regi
 
 def widgets(store, asked):
     """Return a Dependents whose scheduler appends its requests to `asked`."""
-    scheduler = types.SimpleNamespace(full_name="c", name="c")
+    scheduler = types.SimpleNamespace(full_name="c", name="c", note_lost_child=lambda uid: None)
     scheduler.schedule_for_secondary = lambda uid, *source: asked.append((uid, 0.0, "SECONDARY"))
     resource = TrackedResource(Resource("example.com", "v1", "widgets", kind="Widget"))
     return Dependents(
