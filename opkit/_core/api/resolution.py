@@ -3,7 +3,6 @@
 import dataclasses
 from collections.abc import Collection, Iterable, Sequence
 
-from opkit._core.api.body import Raw
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit.errors import ApiError, NotFound
 
@@ -86,14 +85,14 @@ def lookup_error(
     return error if error.status == 503 or is_served_otherwise else ApiError(error.message, status=404)
 
 
-def disabled_kind(crd: Raw) -> Resource | None:
+def disabled_kind(crd: object) -> Resource | None:
     """Return the names of a CRD's kind if it serves no version. Discovery omits it, although its objects exist."""
-    spec = crd.get("spec") or {}
-    if not spec.get("versions") or any(version.get("served") for version in spec["versions"]):
-        return None
-    names = spec["names"]
-    shortcuts = frozenset(names.get("shortNames") or ())
-    return Resource(spec["group"], "", names["plural"], names["kind"], names.get("singular", ""), shortcuts)
+    match crd:
+        case {"spec": {"group": group, "names": {"plural": plural, "kind": kind} as names, "versions": [*versions]}}:
+            if not any(version.get("served") for version in versions):
+                shortcuts = frozenset(names.get("shortNames") or ())
+                return Resource(group, "", plural, kind, names.get("singular", ""), shortcuts)
+    return None
 
 
 def _bad_request(reason: str, message: str) -> ApiError:
