@@ -89,7 +89,8 @@ class Installation(Installed):
 
     def __init__(self, site, api, folder):
         (folder / "handlers.py").write_text(HANDLERS)
-        super().__init__(site, folder, "--name", "bundler", "--operator-namespace", "ops")
+        # A new leader lists its objects again, which would hide a needless list.
+        super().__init__(site, folder, "--name", "bundler", "--operator-namespace", "ops", "--leader-election", "none")
         self.api = api
         site.kubectl("wait", "--for=condition=Established", "crd/pointers.example.com")
         self.permit("children", PERMITTED)
