@@ -49,7 +49,7 @@ SPARE = {
     "with_pykube": {"update passwords/finalizers", "patch passwords", "create events", "patch events", "patch secrets"},
 }
 
-# The Lease is among the manifests, and nobody deletes it.
+# The manifests include the Lease, so the operator creates it only if it is deleted.
 SPARE_FOR_LEASES = {"create leases"}
 
 
