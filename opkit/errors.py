@@ -7,6 +7,7 @@ Define the errors that opkit raises, and those that handlers raise to control re
     ├── ForgottenAwait       a handler did not await an API call, so it was not sent
     ├── LeadershipLost       leadership was lost and a handler did not stop
     ├── InvalidObject        an object failed validation against its class
+    ├── InvalidValue, InvalidType   a ValueError or TypeError whose text the object's users may read
     ├── StartupError         a startup handler failed, or the settings are invalid
     ├── QueueBackendError    the Redis or PostgreSQL queue has a wrong address, password or version
     │   └── QueueBackendUnavailable   that queue is unreachable; the operation can be retried
@@ -171,6 +172,14 @@ class InvalidObject(OpkitError):
         (path, message), *others = self.errors
         problem = f"{path}: {message}" + (f" (+{len(others)} more)" if others else "")
         return problem if self._subject is None else f"{self._subject} is invalid: {problem}"
+
+
+class InvalidValue(OpkitError, ValueError):
+    """Reject a manifest, a reference or a file. The message is published, so it must quote no more than names."""
+
+
+class InvalidType(OpkitError, TypeError):
+    """Reject the type or the form of a value, with a message like that of `InvalidValue`."""
 
 
 class StartupError(OpkitError):
@@ -652,6 +661,22 @@ def describe(error: BaseException) -> str:
     except Exception as failure:  # a user-defined `__str__` must not crash the runtime
         return f"{kind} (str() raised {type(failure).__name__})"
     return shortened(f"{kind}: {text}") if text else kind
+
+
+def is_for_users(error: BaseException) -> bool:
+    """Return whether an error's text is meant for an object's users. Any other exception may quote a secret."""
+    is_deliberate = _is_named(error, "TemporaryError") or _is_named(error, "PermanentError")
+    return is_deliberate or isinstance(error, OpkitError | Denied)
+
+
+def describe_for_users(error: BaseException, describe_error: Callable[[BaseException], str] = describe) -> str:
+    """Return what the cluster and the open endpoints may show of an error: its type, unless it is meant for users."""
+    if isinstance(error, BaseExceptionGroup):
+        untitled = BaseExceptionGroup("", error.exceptions)
+        return describe_group(untitled, lambda member: describe_for_users(member, describe_error))
+    if is_for_users(error):
+        return describe_error(error)
+    return f"{type(error).__name__} (for details, see the operator's log or `opkit explain`)"
 
 
 def describe_group(group: BaseExceptionGroup[Any], describe_error: Callable[[BaseException], str]) -> str:

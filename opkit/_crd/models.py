@@ -18,7 +18,7 @@ from opkit._crd import kubernetes_models
 from opkit._crd.library_objects import is_typed_model, old_model_problem
 from opkit._crd.type_caches import cached_by_type
 from opkit._redaction.inputs import inputs_in, with_inputs
-from opkit.errors import describe
+from opkit.errors import describe_for_users
 
 SECRETS = (pydantic.SecretStr, pydantic.SecretBytes, pydantic.Secret)
 
@@ -136,7 +136,7 @@ def _read_with(validator: Callable[[Any, Any], Any], type_: Any, value: Any, pat
     except Exception as error:
         # A user's validator may raise anything, which must not count as an internal error.
         repeated = inputs_in("".join(traceback.format_exception_only(error)), value, [error])
-        raise ModelValidationError(((path, describe(error)),)) from with_inputs(error, repeated)
+        raise ModelValidationError(((path, describe_for_users(error)),)) from with_inputs(error, repeated)
 
 
 def validate(type_: Any, value: Any) -> Any:

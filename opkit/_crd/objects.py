@@ -446,7 +446,7 @@ class ObjectField:
             except models.ModelValidationError as error:
                 # Not `InvalidObject`, which would blame a stored object.
                 problems = "; ".join(f"{path}: {message}" for path, message in error.errors)
-                raise ValueError(f"can't build a {type(instance).__name__}: {problems}") from None
+                raise ValueError(f"can't build a {type(instance).__name__}: {problems}") from error.__cause__
             kept.append(Reading(self.name, self.form, given, value))
         readings[:] = kept
         source.raw[self.name] = given

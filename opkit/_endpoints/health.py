@@ -152,7 +152,7 @@ def _as_json(value: Any) -> Any:
     try:
         return json.loads(json.dumps(value, default=_default), parse_constant=str)
     except Exception as error:  # `default` runs the user's code
-        return f"the probe handler's result can't be converted to JSON: {type(error).__name__}: {error}"
+        return f"the probe handler's result can't be converted to JSON: {type(error).__name__}"
 
 
 def _default(value: Any) -> Any:
@@ -180,7 +180,7 @@ def route_group(operator: Operator, path: str = "/healthz") -> RouteGroup:
             "ok": ok,
             "checks": {one.name: {"ok": one.ok, "detail": one.detail} for one in checks},
             "failing": _count_failing(operator),
-            "polls": operator.settings.ui.shown_polls(operator.polls()),
+            "polls": operator.settings.ui.shown_polls(operator._internals.polls(is_public=True)),
             "probes": {name: _as_json(value) for name, value in probes.items()},
         }
         return aiohttp.web.json_response(body, status=200 if ok else 503)

@@ -14,10 +14,11 @@ import webencodings
 lazy import yaml
 
 from opkit._files import limits
+from opkit.errors import InvalidValue
 lazy from opkit._files import json_yaml
 
 
-class FileError(ValueError):
+class FileError(InvalidValue):
     """Report an invalid file in one line: the path, the cause and the fix. Content is not quoted: it may be secret."""
 
 

@@ -45,6 +45,11 @@ class Internals(Switches):
         """Return the resources that are being watched."""
         return list(self.manager.watches or ()) if self.manager is not None else []
 
+    def polls(self, *, is_public: bool) -> dict[str, str]:
+        """Return the state of each poll handler by name. With `is_public`, an unexpected exception has no text."""
+        watches = self.manager.watches if self.manager is not None else None
+        return {one.name: one.state(is_public=is_public) for one in watches.pollers()} if watches is not None else {}
+
     def resource(self, resource: ResourceName) -> ServedResource | None:
         """Return the watched resource with this name. Raises `TypeError` if it is not a valid resource name."""
         selector = selector_of(resource)

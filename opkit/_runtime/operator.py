@@ -586,11 +586,12 @@ class Operator:
 
     def polls(self) -> dict[str, str]:
         """Return the state of each poll handler by name: `ok`, or the error of its last call."""
-        return {one.name: one.error or "ok" for one in (self._watches.pollers() if self._watches is not None else ())}
+        return self._internals.polls(is_public=False)
 
     async def probe(self) -> dict[str, Any]:
         """
-        Call the `@opkit.probe` handlers, and return their results by name. One that raises gives its error message.
+        Call the `@opkit.probe` handlers, and return their results by name. One that raises gives its error,
+        as `/healthz` shows it.
         """
         return await self._manager.probe() if self._manager is not None else {}
 

@@ -29,7 +29,7 @@ from opkit._sharedqueue.backend import (
     shift_times,
 )
 from opkit._sharedqueue.outbox import CompletionBuffer, Outbox
-from opkit.errors import QueueBackendError, QueueBackendUnavailable
+from opkit.errors import QueueBackendError, QueueBackendUnavailable, describe_for_users
 
 logger = get_logger("opkit.shared_queue")
 
@@ -266,7 +266,7 @@ class QueueClient:
             except QueueBackendError as error:
                 await self._fail(error)
             except Exception as error:  # a custom backend's error, or a bug
-                await self._fail(QueueBackendError(f"unexpected error: {error!r}"), error)
+                await self._fail(QueueBackendError(f"unexpected error: {describe_for_users(error)}"), error)
 
     async def _fail(self, error: QueueBackendError, unknown: Exception | None = None) -> None:
         """

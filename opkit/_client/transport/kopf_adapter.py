@@ -37,7 +37,7 @@ from opkit._core.api.resource import ResourceSelector, path_segment
 from opkit._core.timing.clock import time_of_day
 from opkit._logging import get_logger, guard_library_loggers
 from opkit._redaction.text import redact
-from opkit.errors import ApiError, CredentialsError, Unreachable
+from opkit.errors import ApiError, CredentialsError, Unreachable, describe_for_users, is_for_users
 
 logger = get_logger("opkit.cluster")
 guard_library_loggers()  # kopf may be imported after the operator was created
@@ -371,10 +371,11 @@ async def _recorded_attempt(**options: Any) -> Any:
         outcome = await _execute_handler_once(**options)
         attempt.error = attempt.error or outcome.exception
         attempt.delay = None if outcome.final else outcome.delay or 0
-    text = str(outcome.exception or "")  # kopf stores this in the object
-    if (redacted := redact(text, attempt.error)) != text:
-        return dataclasses.replace(outcome, exception=RuntimeError(redacted))
-    return outcome
+    if outcome.exception is None or attempt.error is None:
+        return outcome
+    # kopf stores the exception's text in the object.
+    text = str(outcome.exception) if is_for_users(attempt.error) else describe_for_users(attempt.error)
+    return dataclasses.replace(outcome, exception=RuntimeError(redact(text, attempt.error)))
 
 
 @contextlib.asynccontextmanager

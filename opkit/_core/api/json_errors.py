@@ -5,7 +5,7 @@ import math
 from collections.abc import Iterator
 from typing import Any
 
-from opkit.errors import Invalid
+from opkit.errors import Invalid, InvalidType
 
 _FIXES: dict[Any, str] = {
     datetime.datetime: "if it has no time zone, use the handler's `now` argument, or set tzinfo",
@@ -22,7 +22,7 @@ def error_for(payload: Any) -> TypeError | Invalid | None:
         where = f"{field or 'the body'}{_owner(payload)}"
         if isinstance(value, dict):
             if names := [type(key).__name__ for key in value if not _is_scalar(key)]:
-                return TypeError(f"{where}: a key of type {names[0]} is not JSON serializable; use a string")
+                return InvalidType(f"{where}: a key of type {names[0]} is not JSON serializable; use a string")
         elif isinstance(value, float) and not math.isfinite(value):
             # The API server would reject it too, and handlers may catch that error.
             problem = "NaN and infinity are not JSON serializable; use None or a string"
@@ -30,7 +30,7 @@ def error_for(payload: Any) -> TypeError | Invalid | None:
             return Invalid(f"{where}: {problem}", details={"causes": [cause]})
         elif not (_is_scalar(value) or isinstance(value, list | tuple)):
             fix = next(fix for types, fix in _FIXES.items() if isinstance(value, types))
-            return TypeError(f"{where}: Object of type {type(value).__name__} is not JSON serializable; {fix}")
+            return InvalidType(f"{where}: Object of type {type(value).__name__} is not JSON serializable; {fix}")
     return None
 
 

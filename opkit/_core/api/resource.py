@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator
 
 from opkit._core.api.names import DNS_1035_LABEL, DOMAIN, bounded
 from opkit._core.safe_text import safe_repr
+from opkit.errors import InvalidType
 
 _WATCHED = frozenset({"list", "watch"})
 
@@ -269,27 +270,27 @@ def _check_syntax(selector: ResourceSelector) -> None:
     """Raise `TypeError` for a name, group or version that is syntactically invalid."""
     name, group, version = selector.name, selector.group, selector.version
     if "/" in name:
-        raise TypeError(
+        raise InvalidType(
             f"{name!r} is a subresource, which is not supported here: name the resource, {name.partition('/')[0]!r}"
         )
     if "*" in (name, group, version):
-        raise TypeError(
+        raise InvalidType(
             "the wildcard '*' is not supported: name each resource, as in \"webapps.v1.example.com\". Only owns= and "
             '@opkit.references accept a plain "*"'
         )
     if _VERSION.fullmatch(name):
-        raise TypeError(f"{name!r} is a version, not a resource: name its plural, singular or kind")
+        raise InvalidType(f"{name!r} is a version, not a resource: name its plural, singular or kind")
     if not _NAME.fullmatch(name):
-        raise TypeError(
+        raise InvalidType(
             f"{name!r} is not a valid resource name: use a plural, singular or kind of letters, digits and '-', as"
             ' in "webapps" or "WebApp"'
         )
     if group and not _GROUP.fullmatch(group):
-        raise TypeError(
+        raise InvalidType(
             f'{group!r} is not a valid API group: use lower-case letters, digits, "-" and ".", as in "example.com"'
         )
     if version is not None and not _VERSION_LABEL.fullmatch(version):
-        raise TypeError(f'{version!r} is not a valid API version: use lower-case letters and digits, as in "v1"')
+        raise InvalidType(f'{version!r} is not a valid API version: use lower-case letters and digits, as in "v1"')
 
 
 def _listed(words: tuple[str, ...]) -> str:

@@ -5,6 +5,7 @@ import dataclasses
 from opkit._core.api.names import dns_label_problems
 from opkit._core.api.selector import AnyLabelSelector, LabelSelector
 from opkit._core.safe_text import safe_repr
+from opkit.errors import InvalidValue
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -47,9 +48,9 @@ def select(
     if not isinstance(all_namespaces, bool):
         raise TypeError(f"opkit.select(): all_namespaces must be True or False, not {safe_repr(all_namespaces)}")
     if namespace not in (None, "") and (not isinstance(namespace, str) or dns_label_problems(namespace)):
-        raise ValueError(f"opkit.select(): namespace must be the name of one namespace, not {safe_repr(namespace)}")
+        raise InvalidValue(f"opkit.select(): namespace must be the name of one namespace, not {safe_repr(namespace)}")
     if [bool(namespace), namespace_selector is not None, all_namespaces].count(True) > 1:
-        raise ValueError("opkit.select() takes only one of namespace=, namespace_selector= and all_namespaces=")
+        raise InvalidValue("opkit.select() takes only one of namespace=, namespace_selector= and all_namespaces=")
     return Select(
         _parse(selector, "selector"),
         namespace or None,
@@ -62,4 +63,4 @@ def _parse(selector: AnyLabelSelector | None, what: str) -> LabelSelector | None
     try:
         return None if selector is None else LabelSelector.parse(selector, strict=True)
     except ValueError as error:
-        raise ValueError(f"invalid {what}: {error}") from None
+        raise InvalidValue(f"invalid {what}: {error}") from None

@@ -9,6 +9,7 @@ from opkit._core.api.conditions import Conditions
 from opkit._core.api.resource import Resource
 from opkit._core.reconcile.results import Result
 from opkit._core.reconcile.triggers import Trigger
+from opkit.errors import describe, describe_for_users
 
 
 class Outcome(enum.StrEnum):
@@ -116,7 +117,7 @@ class Report:
 
     outcome: Outcome
     why: str = ""
-    """The reason why the reconcile was skipped or failed, in one sentence."""
+    """The reason why the reconcile was skipped or failed, in one sentence. It may quote any exception's text."""
     result: Result | None = None
     error: BaseException | None = None
     subject: Subject | None = None
@@ -148,6 +149,12 @@ class Report:
     """Whether the handler failed, and its patch or the error condition met a conflict or an unavailable server."""
     throttled_for: float = 0.0
     """The seconds until a throttled handler may be called."""
+    _public_why: str = ""
+
+    @property
+    def public_why(self) -> str:
+        """Return `why` as Events and conditions show it: without the text of an unexpected exception."""
+        return self._public_why or self.why
 
     @property
     def is_skipped(self) -> bool:
@@ -163,9 +170,11 @@ class Report:
         """Return the structured log fields for this reconcile."""
         return self.subject.log_fields() if self.subject is not None else {}
 
-    def fail(self, why: str, error: BaseException) -> None:
-        """Mark a successful reconcile as failed, because its patch could not be sent or was rejected."""
-        self.outcome, self.why, self.error = Outcome.FAILURE, why, error
+    def fail(self, why: str, error: BaseException, public_why: str = "") -> None:
+        """Mark a reconcile as failed. Pass `public_why` if `why` may quote an unexpected exception."""
+        self.outcome, self.why, self.error, self._public_why = Outcome.FAILURE, why, error, public_why or why
+        if (cause := error.__cause__) is not None:  # opkit's errors only name what a user's function has raised
+            self.why = why.replace(describe_for_users(cause), describe(cause))
         if self.call is not None:
             self.call.outcome, self.call.error = Outcome.FAILURE, error
 

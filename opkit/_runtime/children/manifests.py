@@ -19,6 +19,7 @@ from opkit._crd.library_objects import is_library_object
 from opkit._crd.objects import Object, as_json, body_of, is_built, is_foreign
 from opkit._runtime.children.marks import RELEASED, RETAINED, is_cross_namespace
 from opkit._runtime.writer.unset_fields import omit_all
+from opkit.errors import InvalidType, InvalidValue
 
 _WRAPPERS = {CreateOnly: "create_only", Recreated: "recreate", Retained: "retain"}
 
@@ -33,17 +34,17 @@ def manifest_of(body: Any, verb: str, *, overwrites: bool = True) -> Raw:
     manifest = as_json(body) if type(body) is dict or not is_library_object(body) else body_of(body)
     is_partial = isinstance(body, MetadataBody) or isinstance(manifest, MetadataBody)
     if overwrites and is_partial and manifest.keys() <= {"apiVersion", "kind", "metadata"}:
-        raise ValueError(
+        raise InvalidValue(
             f"cluster.{verb}(): {manifest.get('kind')} {reference(dict(manifest))} comes from a metadata-only watch, "
             "so writing it would erase its content; build a whole body, or use cluster.patch()"
         )
     if not isinstance(manifest, dict):
-        raise TypeError(f"cluster.{verb}() takes one manifest as a dict, not a {type(body).__name__}")
+        raise InvalidType(f"cluster.{verb}() takes one manifest as a dict, not a {type(body).__name__}")
     if not (_is_text(manifest.get("apiVersion")) and _is_text(manifest.get("kind"))):
         raise _without_kind(body, manifest, verb)
     meta = manifest["metadata"] = omit_all(manifest.get("metadata") or {})
     if not isinstance(meta, dict):
-        raise TypeError(f"cluster.{verb}(): metadata must be a dict, not a {type(meta).__name__}")
+        raise InvalidType(f"cluster.{verb}(): metadata must be a dict, not a {type(meta).__name__}")
     _check_target(manifest, verb)
     if verb != "replace":
         _remove_sync_marks(meta)
@@ -55,19 +56,19 @@ def _check_type(body: Any, verb: str) -> None:
     if isinstance(body, Object) and not isinstance(body, dict):
         name = type(body).__name__
         if not is_built(body):
-            raise TypeError(
+            raise InvalidType(
                 f"a {name} can't be sent as a whole if it was read: use a patch, send its .body, or build a new one "
                 f"with {name}(metadata=..., spec=...)"
             )
         if verb == "replace" and is_foreign(type(body)):
-            raise TypeError(
+            raise InvalidType(
                 f"cluster.replace() would erase the fields that {name} doesn't declare, because it has crd=False; use "
                 "cluster.patch() or cluster.apply()"
             )
     if isinstance(body, type):
-        raise TypeError(f"cluster.{verb}() takes an object, not the class {body.__name__}")
+        raise InvalidType(f"cluster.{verb}() takes an object, not the class {body.__name__}")
     if wrapper := _WRAPPERS.get(type(body)):
-        raise TypeError(f"cluster.{verb}(): opkit.{wrapper}(...) is only for cluster.sync(); pass the body itself")
+        raise InvalidType(f"cluster.{verb}(): opkit.{wrapper}(...) is only for cluster.sync(); pass the body itself")
 
 
 def _without_kind(body: Any, manifest: Raw, verb: str) -> TypeError:
@@ -87,13 +88,13 @@ def _check_target(manifest: Raw, verb: str) -> None:
     """Raise `ValueError` unless a manifest is one object that this verb can write."""
     meta = manifest["metadata"]
     if _is_list(manifest):
-        raise ValueError(f"cluster.{verb}() takes one object, not a {manifest['kind']}; pass each of its items")
+        raise InvalidValue(f"cluster.{verb}() takes one object, not a {manifest['kind']}; pass each of its items")
     if verb != "create" and is_eviction(manifest):
-        raise ValueError(f"cluster.{verb}(): an Eviction can only be created; use cluster.create()")
+        raise InvalidValue(f"cluster.{verb}(): an Eviction can only be created; use cluster.create()")
     if verb != "create" or is_eviction(manifest):
         if not meta.get("name"):
             hint = ", or use cluster.create() for generateName" if verb != "create" and "generateName" in meta else ""
-            raise ValueError(f"cluster.{verb}(): the {manifest['kind']} has no name; set metadata.name{hint}")
+            raise InvalidValue(f"cluster.{verb}(): the {manifest['kind']} has no name; set metadata.name{hint}")
         checked_name(meta["name"], "name")
 
 
@@ -121,7 +122,7 @@ def list_of(body: Any) -> Raw | None:
     if not (isinstance(body, (dict, Mapping)) and _is_list(body)):
         return None
     if not isinstance(items := body.get("items") or [], list | tuple):
-        raise TypeError(f"cluster.sync(): the items of a {body['kind']} must be a list, not a {type(items).__name__}")
+        raise InvalidType(f"cluster.sync(): the items of a {body['kind']} must be a list, not a {type(items).__name__}")
     # The API server omits both from the items of a built-in kind.
     kind = body["kind"].removesuffix("List")
     implied = {"apiVersion": body.get("apiVersion"), "kind": kind} if kind else {}
@@ -151,7 +152,7 @@ def encode_string_data(secret: Raw) -> None:
         return
     for key in [key for key, value in strings.items() if isinstance(value, str)]:  # the server reports other types
         if re.search("[\ud800-\udfff]", strings[key]):  # a UnicodeEncodeError would contain the value
-            raise ValueError(f"stringData[{key!r}] is not valid Unicode; put binary values in `data`, base64-encoded")
+            raise InvalidValue(f"stringData[{key!r}] is not valid Unicode; put binary values in `data`, base64-encoded")
         data[key] = base64.b64encode(strings.pop(key).encode()).decode()
         secret["data"] = data
     for key in [key for key, value in strings.items() if value is None]:  # the writer omits it from there
@@ -175,7 +176,7 @@ def owner_reference(owner: Raw) -> Raw:
     }
     if not all(added.values()):
         missing = [f"metadata.{key}" if key in ("name", "uid") else key for key, value in added.items() if not value]
-        raise ValueError(f"the owner has no {', '.join(missing)}; pass the handler's body, or a result of `cluster`")
+        raise InvalidValue(f"the owner has no {', '.join(missing)}; pass the handler's body, or a result of `cluster`")
     return added
 
 
@@ -185,7 +186,7 @@ def add_owner(child: Raw, owner: Raw, added: Raw) -> None:
     owning = owner["metadata"]
     if is_cross_namespace(owner, child):
         what = f"an object in {meta['namespace']!r}" if meta.get("namespace") else "a cluster-scoped object"
-        raise ValueError(
+        raise InvalidValue(
             f"an owner in namespace {owning['namespace']!r} can't own {what}: Kubernetes would garbage-collect it. "
             f"Write {child['kind']} {reference(child)} with cluster.sync(), and set cross_namespace=True in "
             "@opkit.reconcile"

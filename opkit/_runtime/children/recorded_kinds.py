@@ -22,7 +22,7 @@ from opkit._runtime.dynamic.kinds import DynamicKinds
 from opkit._runtime.dynamic.record import MAX_KINDS, kind_of
 from opkit._runtime.dynamic.watch import DynamicWatch, Need
 from opkit._runtime.writer.writer import ObjectGone
-from opkit.errors import ApiError, Forbidden, NotFound, NotSynced
+from opkit.errors import ApiError, Forbidden, InvalidValue, NotFound, NotSynced
 
 
 class KindRecord:
@@ -53,7 +53,7 @@ class KindRecord:
                 if definitions.of(manifest) is None:  # it may not be served yet
                     types[api_version, kind] = None
         if len(self._types) > MAX_KINDS:
-            raise ValueError(
+            raise InvalidValue(
                 f"cluster.sync(): the children have {len(self._types)} kinds, but an object can own at most "
                 f"{MAX_KINDS}; divide them among several objects"
             )

@@ -6,6 +6,7 @@ from opkit._core.api.body import Raw
 from opkit._core.api.children import DATA_KINDS, annotation_of
 from opkit._core.api.resource import Resource
 from opkit._runtime.children.decisions import ChildOptions
+from opkit.errors import InvalidValue
 
 ChildKey = tuple[tuple[str, str], str | None, str]
 """The identity of a child in all API versions: its group and plural, its namespace and its name."""
@@ -53,7 +54,7 @@ class Retention:
             options = listed.get(container) or earlier.get(container)
             if options is not None and not options.is_retained:
                 loss = losses.get(container) or self._losses[container]
-                raise ValueError(f"cluster.sync(): {loss}; wrap that in opkit.retain too")
+                raise InvalidValue(f"cluster.sync(): {loss}; wrap that in opkit.retain too")
         self._losses |= losses
 
 

@@ -50,7 +50,7 @@ from opkit._runtime.children.retention import (
 )
 from opkit._runtime.writer.field_managers import is_only_applied_by
 from opkit._runtime.writer.writer import version_of
-from opkit.errors import AlreadyExists, ApiError, Conflict, NotFound, is_not_leading
+from opkit.errors import AlreadyExists, ApiError, Conflict, InvalidType, InvalidValue, NotFound, is_not_leading
 
 logger = get_logger("opkit.objects")
 
@@ -119,7 +119,7 @@ class ChildSync:
             raise TypeError(f"cluster.sync(): adopt must be True, False or None, not {adopt!r}")
         name = group or self._parent.controller
         if group is None and self._parent.manager in self._parent.other_managers():
-            raise ValueError(
+            raise InvalidValue(
                 f"cluster.sync(): two controllers of {self._parent.resource.kind_name} are named {name!r}, so they "
                 "would delete each other's children; rename one with controller="
             )
@@ -215,7 +215,7 @@ class ChildSync:
         meta = manifest["metadata"]
         for part in ("labels", "annotations"):
             if not isinstance(values := meta.get(part) or {}, dict):
-                raise TypeError(f"cluster.sync(): metadata.{part} must be a dict, not a {type(values).__name__}")
+                raise InvalidType(f"cluster.sync(): metadata.{part} must be a dict, not a {type(values).__name__}")
         resource = await self._resource_of(manifest)
         namespace = self._executor.targets.place(resource, meta)
         owner = self._parent.raw
@@ -241,7 +241,7 @@ class ChildSync:
             if reference_to(owner, other.get("uid", "")) is not None:
                 self._state.reports.retained_with_owner(manifest, other)
         if _key_of(resource, manifest) == _key_of(self._parent.resource, owner):
-            raise ValueError(f"cluster.sync(): {_describe(child)} is the handled object, which can't own itself")
+            raise InvalidValue(f"cluster.sync(): {_describe(child)} is the handled object, which can't own itself")
         for cached in cached_bodies:
             if not has_same_marks(child.manifest, cached):
                 self._follow_marks(child, cached)
@@ -304,7 +304,9 @@ class ChildSync:
         else:
             self._state.resources[resource.api_version, resource.kind] = resource
             return resource
-        raise ValueError(f"cluster.sync(): {manifest['kind']} {reference(manifest)} precedes its CRD; list that first")
+        raise InvalidValue(
+            f"cluster.sync(): {manifest['kind']} {reference(manifest)} precedes its CRD; list that first"
+        )
 
     def _check_watched(self, child: _Child) -> None:
         """Raise `ValueError` unless a watch in `owns=` covers a child. Without one, it could never be pruned."""
@@ -318,11 +320,11 @@ class ChildSync:
                     return
                 unmatched = unmatched or one.watch
         if unmatched is None:
-            raise ValueError(
+            raise InvalidValue(
                 f"cluster.sync(): can't write {_describe(child)}, because its kind is not in owns=; add "
                 f"{resource.kind_name!r} to owns= in @opkit.reconcile"
             )
-        raise ValueError(
+        raise InvalidValue(
             f"cluster.sync(): the labels of {_describe(child)} don't match the selector in owns= "
             f"({unmatched.label_selector}), so it would not be watched; change its labels or the selector"
         )
@@ -334,7 +336,7 @@ class ChildSync:
 
     async def _reject_pruning(self, label: str, children: Collection[_Child]) -> None:
         for resource, raw in await self._pruner_for(label, children).obsolete():
-            raise ValueError(
+            raise InvalidValue(
                 f"cluster.sync() outside the reconcile handler would delete {resource.kind} {reference(raw)}; pass "
                 f"another group= to keep the reconcile handler's children, or group={self._parent.controller!r} to "
                 "delete them"
@@ -358,7 +360,7 @@ class ChildSync:
             return
         # Each controller would overwrite the label, and so trigger the other, forever.
         if other_controllers := self._parent.other_controllers(marks):
-            raise ValueError(
+            raise InvalidValue(
                 f"cluster.sync(): {_describe(child)} is also synced by the controller {min(other_controllers)}; "
                 f"list it in only one. To move it, remove its label {GROUP_LABEL} while the operator is stopped"
             )
@@ -366,7 +368,7 @@ class ChildSync:
     def _reserve(self, group: str, children: Iterable[_Child]) -> None:
         """Record a group and its children, or raise `ValueError` if they conflict, also with another call's."""
         if group in self._synced.groups:
-            raise ValueError(
+            raise InvalidValue(
                 f"cluster.sync() was already called for the group {group!r} in this run, and each call deletes the "
                 "children of the other; pass all children in one list, or give each call its own group="
             )
@@ -374,7 +376,7 @@ class ChildSync:
         for child in children:
             key = _key_of(child.resource, child.manifest)
             if key in listed or key in self._synced.children:
-                raise ValueError(
+                raise InvalidValue(
                     f"cluster.sync(): {_describe(child)} is listed twice in this run; remove or rename one"
                 )
             listed[key] = child.ownership.options

@@ -52,7 +52,7 @@ class FinishedRun:
 
     @property
     def error_message(self) -> str:
-        return shortened(self.report.validation_error or self.report.why, _LONGEST_ERROR)
+        return shortened(self.report.validation_error or self.report.public_why, _LONGEST_ERROR)
 
     def of_other_controllers(self, errors: dict[ErrorTracker, str]) -> dict[str, str]:
         """Return the errors of the other controllers, by name."""

@@ -22,7 +22,7 @@ from opkit._registry.plan.parts import ControllerPlan, Handler
 from opkit._runtime.cache.predicates import ConditionError, FilterEvaluator
 from opkit._runtime.children.collector_wait import CollectorWait
 from opkit._runtime.controller.results import Results
-from opkit._runtime.handlers.failures import describe_failure, split_throttled
+from opkit._runtime.handlers.failures import describe_failure, describe_failure_for_users, split_throttled
 from opkit._runtime.handlers.invoker import Invoker
 from opkit._runtime.handlers.run import Run, typed_values
 from opkit._runtime.handlers.secondaries import Secondaries
@@ -34,7 +34,7 @@ from opkit._runtime.scheduling.min_interval import MinInterval
 from opkit._runtime.scheduling.throttle import Throttle
 from opkit._workqueue.coordinator import Coordinator
 from opkit._workqueue.requests import Request
-from opkit.errors import ApiError, InvalidObject, NotSynced, PermanentError, Throttled, describe
+from opkit.errors import ApiError, InvalidObject, NotSynced, PermanentError, Throttled, describe, describe_for_users
 
 
 class HandlerCalls:
@@ -134,8 +134,11 @@ class HandlerCalls:
 
     def failed_condition(self, failure: ConditionError, raw: Raw, request: Request) -> Report:
         """Return the report of a run that calls no handler, because a `when=` condition has raised an exception."""
-        why = f"{failure.condition} raised {describe_failure(failure.error, raw)}; the handler was not called"
-        report = _failed(failure.error, why)
+        why, public_why = (
+            f"{failure.condition} raised {description(failure.error, raw)}; the handler was not called"
+            for description in (describe_failure, describe_failure_for_users)
+        )
+        report = _failed(failure.error, why, public_why)
         report.handler = self._plan.reconcile.name
         report.subject = _subject(self._make_run(raw, request))
         return report
@@ -214,6 +217,8 @@ class HandlerCalls:
                 with handling(error):
                     report = await self._call(self._plan.on_invalid, run, uid)
                 report.validation_error = redact(str(error))
+                if error.__cause__ is not None:
+                    self._results.warn(report, "A validator raised %s", describe(error.__cause__))
                 return report
             report = _failed(error, redact(str(error)))
             report.is_invalid, report.handler, report.subject = True, handler.name, _subject(run)
@@ -259,7 +264,7 @@ class HandlerCalls:
             # No exception may stop the operator. Even SystemExit only fails this reconcile.
             refusals, others = split_throttled(error)
             cause = BaseExceptionGroup("", others) if refusals and others else error
-            report = _failed(error, describe_failure(cause, run.raw))
+            report = _failed(error, describe_failure(cause, run.raw), describe_failure_for_users(cause, run.raw))
             if refusals:
                 throttled = self._note_refused(run.raw, refusals, started)
                 report = report if others else throttled
@@ -378,16 +383,18 @@ def _waiting(seconds: float) -> Report:
     return Report(Outcome.THROTTLED, why=why, throttled_for=seconds)
 
 
-def _failed(error: BaseException, why: str) -> Report:
-    return Report(Outcome.FAILURE, why=why, error=error)
+def _failed(error: BaseException, why: str, public_why: str = "") -> Report:
+    report = Report(Outcome.FAILURE)
+    report.fail(why, error, public_why)
+    return report
 
 
 def _timed_out(error: TimeoutError, run: Run, timeout: float | None, duration: float) -> Report:
     is_expired = run.has_timed_out or (timeout is not None and duration >= timeout)
-    # asyncio's TimeoutError has no message. One with a message came from the handler.
-    is_ours = is_expired and not str(error)
     remedy = "; to allow more, set timeout= in @opkit.reconcile" if run.has_default_timeout else ""
-    report = _failed(error, f"took longer than {timeout} s{remedy}" if is_ours else describe(error))
+    public_why = f"took longer than {timeout} s{remedy}" if is_expired else describe_for_users(error)
+    # asyncio's TimeoutError has no message. One with a message came from the handler.
+    report = _failed(error, public_why if is_expired and not str(error) else describe(error), public_why)
     report.timed_out = is_expired
     return report
 

@@ -23,6 +23,7 @@ from opkit._runtime.resource.selection import ControllerSelector
 from opkit._runtime.scheduling.scheduler import Scheduler
 from opkit._runtime.writer import finalizer_list
 from opkit._runtime.writer.writer import Writer
+from opkit.errors import InvalidValue
 
 # Seconds for which an unused watch stays.
 _LINGER = 600.0
@@ -184,7 +185,7 @@ class DynamicKinds:
         resource, manager = self._resource.current, self._selector.finalizer_manager
         changed = await finalizer_list.change(writer, resource, owner, patch_of, manager)
         if changed is not owner and patch_of(changed) is not None:
-            raise ValueError(f"the API server has not stored the annotation {self.record_key}; allow it in admission")
+            raise InvalidValue(f"the API server has not stored the annotation {self.record_key}; allow it in admission")
         return changed
 
     async def restore_record(self, writer: Writer, owner: Raw) -> Raw:

@@ -9,6 +9,7 @@ from opkit._core.api.marks import KINDS_PREFIX
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.config.operator_name import dns_label
 from opkit._runtime.writer.annotation_patch import annotating
+from opkit.errors import InvalidValue
 
 MAX_KINDS = 100
 """The limit on the kinds of one object's children, and on those in the result of one references function."""
@@ -29,7 +30,7 @@ def recorded_kinds(owner: Raw, key: str) -> list[ResourceSelector]:
     """Return the well-formed kinds in an owner's annotation. Raises `ValueError` if it has too many."""
     names = (annotation_of(owner, key) or "").split(maxsplit=MAX_RECORDED)
     if len(names) > MAX_RECORDED:
-        raise ValueError(f"the annotation {key} names more than {MAX_RECORDED} kinds; remove those without a child")
+        raise InvalidValue(f"the annotation {key} names more than {MAX_RECORDED} kinds; remove those without a child")
     return [kind for name in names if len(name) <= _MAX_NAME_LENGTH and (kind := _parse(name)) is not None]
 
 
@@ -40,7 +41,7 @@ def recording(
     before = set(recorded_kinds(owner, key))
     after = before.union(added).difference(removed)
     if len(after) > MAX_RECORDED:
-        raise ValueError(
+        raise InvalidValue(
             f"the annotation {key} would name more than {MAX_RECORDED} kinds; first list fewer, so that the old "
             "children are pruned, or remove the kinds without a child from it"
         )

@@ -7,7 +7,16 @@ import re
 from opkit._core.api.body import Raw, metadata
 from opkit._core.api.secret_errors import redact_error
 from opkit._redaction.text import summary_line
-from opkit.errors import ApiError, Throttled, describe, describe_group, errors_in, joined_lines, shortened
+from opkit.errors import (
+    ApiError,
+    Throttled,
+    describe,
+    describe_for_users,
+    describe_group,
+    errors_in,
+    joined_lines,
+    shortened,
+)
 
 # A validation error names its kind, and so is known to quote no Secret.
 _ABOUT_ANOTHER_KIND = re.compile(r'(?!Secret )[A-Z][\w.-]* "[^"]*" is invalid')
@@ -24,6 +33,11 @@ def describe_failure(error: BaseException, handled: Raw | None) -> str:
         if namespace not in (None, metadata(handled or {}).get("namespace")) and reference not in text:
             return f"{text} ({kind} {reference})"
     return text
+
+
+def describe_failure_for_users(error: BaseException, handled: Raw | None) -> str:
+    """Return the cause of a failure as `describe_failure` does, but only the type of an unexpected exception."""
+    return describe_for_users(error, lambda member: describe_failure(member, handled))
 
 
 def _first_line(error: BaseException) -> str:

@@ -50,7 +50,7 @@ from opkit._runtime.observers.observer import Observer
 from opkit._runtime.recorder.recorder import EventRecorder
 from opkit._runtime.threads import Pool, intercept_executor_calls
 from opkit._runtime.writer.writer import Writer
-from opkit.errors import RegistrationError, StartupError, describe, errors_in, is_temporary
+from opkit.errors import RegistrationError, StartupError, describe, describe_for_users, errors_in, is_temporary
 lazy from opkit._leaderelection.election import Election
 lazy from opkit._leaderelection.pod_identity import PodIdentity
 lazy from opkit._leaderelection.shard_ownership import ScopeOwnership, ShardMapOwnership, Shards
@@ -148,8 +148,10 @@ class Probes:
         try:
             result = await probe()
         except (Exception, SystemExit, asyncio.CancelledError) as error:  # nothing waits for a cancelled call
-            self.errors[name] = describe(error)
-            return self.errors[name]
+            if (message := describe_for_users(error)) != self.errors.get(name):
+                _activity_logger.error("The probe %s failed: %s", name, describe(error), exc_info=error)
+            self.errors[name] = message
+            return message
         finally:
             timer.cancel()
         self.errors.pop(name, None)

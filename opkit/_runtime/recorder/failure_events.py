@@ -43,7 +43,7 @@ class FailureEvents:
         self._posted[uid] = (*posted, key)[-_REMEMBERED:]
         raw = report.subject.body if report.subject is not None else self._body_of(uid)
         if raw is not None and not is_event(raw):
-            handler, why = report.handler, report.why
+            handler, why = report.handler, report.public_why
             is_named = report.is_invalid or why.startswith((f"{handler}:", f"{handler} "))
             message = why if is_named else f"{handler} failed: {why}"
             self._events.post(
@@ -91,7 +91,7 @@ def failure_key(report: Report) -> _FailureKey:
         generation = metadata(report.subject.body).get("generation") if report.subject is not None else None
         return report.handler, type(report.error), generation, ""
     status = report.error.status if isinstance(report.error, ApiError) else None
-    return report.handler, type(report.error), status, normalize_message(report.why)
+    return report.handler, type(report.error), status, normalize_message(report.public_why)
 
 
 def normalize_message(message: str) -> str:

@@ -29,7 +29,7 @@ from opkit._logging import get_logger
 from opkit._registry.plan.parts import Poll
 from opkit._runtime.handlers.blocking_cluster import BlockingCluster
 from opkit._runtime.handlers.cluster import Cluster
-from opkit._runtime.handlers.failures import describe_failure
+from opkit._runtime.handlers.failures import describe_failure, describe_failure_for_users
 from opkit._runtime.handlers.run import Calls, ObjectSource, Source
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.handlers.values import Stopping
@@ -154,7 +154,9 @@ class _Schedule:
     due: float
     allowance: TokenBucket
     failures: int = 0
-    error: str | None = None
+    error: str = ""
+    public_error: str = ""
+    """The last error as `/healthz` shows it."""
     is_running: bool = False
     is_repeat_requested: bool = False
     """Whether another poll was requested while this one was running."""
@@ -188,10 +190,10 @@ class Poller:
         self._wake = asyncio.Event()
         self._stopping = Stopping()
 
-    @property
-    def error(self) -> str | None:
-        """Return the error of a poll that is currently failing, if any."""
-        return next((schedule.error for schedule in self._schedules.values() if schedule.error is not None), None)
+    def state(self, *, is_public: bool) -> str:
+        """Return `ok`, or the error of a poll that is currently failing."""
+        failing = (schedule for schedule in self._schedules.values() if schedule.failures)
+        return next((schedule.public_error if is_public else schedule.error for schedule in failing), "ok")
 
     async def run(self) -> None:
         """Call the poll handler whenever it is due, until cancelled."""
@@ -273,7 +275,7 @@ class Poller:
                 self._forget(key)
                 continue
             if raw is not None and self._is_paused(raw):
-                schedule.failures, schedule.error = 0, None
+                schedule.failures, schedule.error = 0, ""
                 self._schedule_next(key, schedule)
                 continue
             schedule.is_running = True
@@ -312,7 +314,7 @@ class Poller:
                 self._fail(key, schedule, raw, error)
             else:
                 _tracing.note_outcome(Outcome.SUCCESS)
-                schedule.failures, schedule.error = 0, None
+                schedule.failures, schedule.error = 0, ""
         schedule.is_running = False
         self._schedule_next(key, schedule)  # a deleted object is noticed when its next poll is due
 
@@ -338,6 +340,7 @@ class Poller:
         schedule.failures += 1
         described = describe_failure(error, raw)
         is_new_error, schedule.error = described != schedule.error, described
+        schedule.public_error = describe_failure_for_users(error, raw)
         for uid in self._polled if key == _ALL else [key]:
             self._polled[uid].note_failure()
         logger.log(

@@ -12,7 +12,7 @@ from opkit._runtime.cache.store import Store
 from opkit._runtime.sources.label_index import LabelIndex, add_member, remove_member
 from opkit._runtime.sources.secondary import Key, Name
 from opkit._runtime.sources.targets import SelectorTarget, Target
-from opkit.errors import InvalidObject, NotSynced, PermanentError, describe
+from opkit.errors import InvalidObject, NotSynced, PermanentError, describe_for_users
 
 logger = get_logger("opkit.secondary")
 
@@ -33,7 +33,7 @@ class ReferenceIndex:
         self.labels = labels
         self._targets: dict[str, tuple[Target, ...]] = {}
         self._uids: dict[Target, dict[str, None]] = {}
-        self._last: tuple[Raw, tuple[Target, ...], str | None] | None = None
+        self._last: tuple[Raw, tuple[Target, ...], Exception | None] | None = None
         """The last body passed to the function, its targets and any error. One reconcile needs them several times."""
         self._is_last_readable = False
 
@@ -72,7 +72,9 @@ class ReferenceIndex:
         """
         if (error := self._evaluate(primary)[1]) is not None:
             where = f" on {primary.get('kind')} {reference(primary)}" if is_other else ""
-            raise PermanentError(f"the references function {self.function} failed{where}: {error}")
+            raise PermanentError(
+                f"the references function {self.function} failed{where}: {describe_for_users(error)}"
+            ) from error
 
     def is_known(self, primary: Raw) -> bool:
         """Return whether the function succeeds for a primary object, or has returned targets for it earlier."""
@@ -83,7 +85,7 @@ class ReferenceIndex:
         self._evaluate(primary)
         return self._is_last_readable
 
-    def _evaluate(self, primary: Raw) -> tuple[tuple[Target, ...], str | None]:
+    def _evaluate(self, primary: Raw) -> tuple[tuple[Target, ...], Exception | None]:
         if self._last is None or self._last[0] is not primary:
             targets = self._targets.get(identity(primary), ())
             problem = None
@@ -94,7 +96,7 @@ class ReferenceIndex:
             except InvalidObject:
                 pass  # the object's reconcile reports this
             except Exception as error:
-                problem = describe(error)
+                problem = error
                 logger.exception("The references function %s failed on %s.", self.function, reference(primary))
             self._last = (primary, targets, problem)
         return self._last[1:]

@@ -12,6 +12,7 @@ from opkit._runtime.handlers.invoker import Invoker
 from opkit._runtime.handlers.run import ObjectSource, typed_values
 from opkit._runtime.webhooks.arguments import AdmissionSource
 from opkit._runtime.webhooks.mutation import json_patch
+from opkit._runtime.webhooks.redaction import redacted_message
 from opkit.errors import Denied, InvalidObject
 
 # The reasons that differ from the HTTP status text.
@@ -54,10 +55,12 @@ def _meets_condition(webhook: AdmissionWebhook, source: AdmissionSource) -> bool
     except InvalidObject as error:
         if source.operation == "delete":
             return True  # a stored object must remain deletable, so the handler decides
-        raise _invalid(error) from None
+        raise _invalid(error, source) from None
 
 
-def _invalid(error: InvalidObject) -> Denied:
+def _invalid(error: InvalidObject, source: AdmissionSource) -> Denied:
+    if error.__cause__ is not None:
+        source.logger.warning("A validator raised %s", redacted_message(error.__cause__, [source.raw]))
     shown = "; ".join(f"{path}: {message}" for path, message in error.errors[:_MAX_ERRORS])
     more = f" (and {len(error.errors) - _MAX_ERRORS} more)" if len(error.errors) > _MAX_ERRORS else ""
     return Denied(shown + more, status=422, causes=error.errors[:_MAX_ERRORS])
@@ -76,7 +79,7 @@ def _typed(webhook: AdmissionWebhook, source: AdmissionSource) -> dict[str, Any]
     try:
         values = typed_values(_with_typed(handler, new), source)
     except InvalidObject as error:
-        raise _invalid(error) from None
+        raise _invalid(error, source) from None
     if old := [dataclasses.replace(one, is_none_if_invalid=True) for one in handler.typed if one.parameter == "old"]:
         raw = source.request.get("oldObject")
         values |= typed_values(_with_typed(handler, old), ObjectSource(raw, source.resource)) if raw else {"old": None}

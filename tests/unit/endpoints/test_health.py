@@ -103,13 +103,15 @@ def test_readyz_returns_503_with_the_reason_as_json(registry):
     assert (body["ready"], body["phase"]) == (False, "starting") and "startup handlers" in body["reason"]
 
 
-@pytest.mark.parametrize("messages, expected_text", [(True, "ValueError: the password is 1234"), (False, "(hidden)")])
+@pytest.mark.parametrize(
+    "messages, expected_text", [(True, "TemporaryError: the account is locked"), (False, "(hidden)")]
+)
 def test_poll_errors_in_healthz_respect_the_messages_setting(registry, messages, expected_text):
     """Probes need no token, so they must not reveal hidden messages."""
 
     @opkit.poll(of=("v1", "configmaps"), interval=60, registry=registry)
     async def bills():
-        raise ValueError("the password is 1234")
+        raise opkit.TemporaryError("the account is locked")
 
     settings = opkit.Settings()
     settings.ui.messages = messages
@@ -184,7 +186,7 @@ CYCLE.append(CYCLE)
         (Limits(until=datetime.date(2030, 1, 2)), {"until": "2030-01-02"}),
         ({"a"}, ["a"]),
         (float("nan"), "NaN"),
-        (CYCLE, "the probe handler's result can't be converted to JSON: ValueError: Circular reference detected"),
+        (CYCLE, "the probe handler's result can't be converted to JSON: ValueError"),
     ],
 )
 def test_any_result_of_a_probe_is_shown(registry, result, shown):

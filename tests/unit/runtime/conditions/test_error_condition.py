@@ -16,7 +16,7 @@ WEBAPPS = ("example.com", "v1", "webapps")
 EXACT = opkit.Retry(initial=10, jitter=0)
 EVERY_CHANGE = opkit.ReconcileStrategy.BY_RESOURCE_VERSION
 OTHER = {"type": "Other", "status": "True", "reason": "Up", "message": "", "lastTransitionTime": "2029-01-01T00:00:00Z"}
-BOOM = ("False", "ReconcileFailed", "RuntimeError: boom")
+BOOM = ("False", "ReconcileFailed", "RuntimeError (for details, see the operator's log or `opkit explain`)")
 UP = ("True", "Up", "")
 
 setting, clearing = pytest.mark.rule("17.10"), pytest.mark.rule("17.11")
@@ -303,7 +303,7 @@ def test_failed_write_keeps_the_handlers_error_and_retry(webapps):
     op.fail("patch", "webapps", "status").once(403)
     web = op.add("webapps", "shop", spec={"broken": True})
     op.advance(1)
-    assert [one["message"] for one in op.explain(web) if one["what"] == "run"] == [BOOM[2]]
+    assert [one["message"] for one in op.explain(web) if one["what"] == "run"] == ["RuntimeError: boom"]
     assert (said(op, web), op.scheduled(web)[0].due_in) == (None, pytest.approx(9))
     op.advance(10)
     assert said(op, web) == BOOM
@@ -334,7 +334,7 @@ def test_changing_messages_do_not_shorten_the_backoff(
 
     async def one(spec):
         if spec["broken"]:
-            raise RuntimeError(next(ids))
+            raise opkit.TemporaryError(next(ids))
 
     async def two(spec):
         await one(spec)

@@ -56,19 +56,31 @@ def raising(error):
     "error",
     [
         opkit.ApiError.of(403, message=ESCALATION),
-        status_error(403, ESCALATION),
-        status_error(403, ESCALATION, AsyncApiException),
-        pykube.exceptions.HTTPError(403, ESCALATION),
         wrapping(opkit.ApiError.of(403, message=ESCALATION), str),
         wrapping(opkit.ApiError.of(403, message=ESCALATION), lambda cause: cause.message),
         wrapping(status_error(403, ESCALATION), str),
     ],
-    ids=["opkit", "kubernetes", "kubernetes_asyncio", "pykube", "wrapped", "wrapped message", "wrapped kubernetes"],
+    ids=["opkit", "wrapped", "wrapped message", "wrapped kubernetes"],
 )
 @pytest.mark.full(keep=2)
 def test_all_lines_are_kept_on_one(reports, error):
     for text in reports(raising(error)):
         assert f"not currently held: {RULE}" in text and "\n" not in text
+
+
+@pytest.mark.parametrize(
+    "error",
+    [
+        status_error(403, ESCALATION),
+        status_error(403, ESCALATION, AsyncApiException),
+        pykube.exceptions.HTTPError(403, ESCALATION),
+    ],
+    ids=["kubernetes", "kubernetes_asyncio", "pykube"],
+)
+def test_only_the_log_has_the_error_of_a_client_library(reports, error):
+    logged, *published = reports(raising(error))
+    assert f"not currently held: {RULE}" in logged and "\n" not in logged
+    assert all(type(error).__name__ in text and "not currently held" not in text for text in published)
 
 
 @pytest.mark.parametrize("letter", "xü")
@@ -94,7 +106,7 @@ def test_each_of_several_long_causes_is_kept(reports):
 @pytest.mark.rule("21.1")
 def test_a_secret_that_the_error_of_the_handlers_own_client_quotes_is_redacted(reports):
     message = ' "" is invalid: patch: Invalid value: "{\\"data\\":{\\"a\\":\\"swordfish\\"}}": illegal base64 data'
-    for text in reports(raising(status_error(422, message))):
+    for text in reports(raising(wrapping(status_error(422, message), str))):
         assert "swordfish" not in text and "illegal base64 data" in text
 
 

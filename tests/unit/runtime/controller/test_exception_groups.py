@@ -119,9 +119,9 @@ def test_a_group_of_conflicts_gets_the_quick_retries(webapps):
 @pytest.mark.parametrize(
     ("error", "message"),
     [
-        (ExceptionGroup("buckets", [OSError("full"), OSError("full")]), "buckets: OSError: full"),
+        (ExceptionGroup("buckets", [opkit.TemporaryError("full")] * 2), "TemporaryError: full"),
         (ExceptionGroup("", [opkit.InvalidObject([("spec.size", "too big")])]), "InvalidObject: spec.size: too big"),
-        (ExceptionGroup("", [opkit.Throttled(1), OSError("b"), OSError("a")]), "OSError: a; OSError: b"),
+        (ExceptionGroup("", [opkit.Throttled(1), *map(opkit.Denied, "ba")]), "Denied: a; Denied: b"),
     ],
 )
 def test_the_condition_names_each_cause_once(webapps, error, message):
@@ -135,11 +135,12 @@ def test_the_condition_names_each_cause_once(webapps, error, message):
 
 
 def test_many_long_errors_fit_in_the_condition(webapps):
-    op = webapps(failing(*(OSError(f"disk {number} {'x' * 5000}") for number in range(200))), error_condition="Ready")
+    errors = [opkit.TemporaryError(f"disk {number} {'x' * 5000}") for number in range(200)]
+    op = webapps(failing(*errors), error_condition="Ready")
     app = op.add("webapps", "a")
     op.drain()
     message = conditions(op, app)["Ready"]["message"]
-    assert message.count("OSError: disk") == 10 and message.endswith("(and 190 more)") and len(message) < 1024
+    assert message.count("TemporaryError: disk") == 10 and message.endswith("(and 190 more)") and len(message) < 1024
 
 
 def test_a_startup_handler_is_retried_after_temporary_errors(registry, webapps, caplog):

@@ -4,7 +4,7 @@ import pytest
 
 import opkit
 from opkit._runtime.recorder import recorder
-from opkit.errors import ApiError
+from opkit.errors import ApiError, TemporaryError
 
 
 @pytest.fixture
@@ -32,21 +32,21 @@ def recorded_events(op):
 @pytest.mark.rule("17.5")
 def test_repeated_failure_records_one_event(failing):
     """Numbers and IDs in the message do not make it a different failure."""
-    op = failing(*(OSError(f"no answer from 10.0.0.{n} after {n} s, id {n:x}f-{n}") for n in range(100)))
+    op = failing(*(TemporaryError(f"no answer from 10.0.0.{n} after {n} s, id {n:x}f-{n}") for n in range(100)))
     op.advance(3600)
     assert len(op.calls()) > 10
     (event,) = op.list("events")
     assert (event["type"], event["reason"], event["action"]) == ("Warning", "ReconcileFailed", "reconcile")
-    assert event["message"] == "reconcile failed: OSError: no answer from 10.0.0.0 after 0 s, id 0f-0"
+    assert event["message"] == "reconcile failed: TemporaryError: no answer from 10.0.0.0 after 0 s, id 0f-0"
     assert event["involvedObject"]["name"] == "shop" and event["count"] == 1
 
 
 @pytest.mark.rule("17.5")
 def test_different_failure_records_a_new_event(failing):
     errors = [
-        ValueError("a"),
-        ValueError("a"),
-        ValueError("b"),
+        TemporaryError("a"),
+        TemporaryError("a"),
+        TemporaryError("b"),
         KeyError("b"),
         ApiError.of(403, message="c"),
         ApiError.of(422, "Forbidden", "c"),
@@ -58,7 +58,7 @@ def test_different_failure_records_a_new_event(failing):
 
 @pytest.mark.rule("17.5")
 def test_alternating_failures_record_one_event_each(failing):
-    op = failing(*(ValueError("the left one is down" if n % 2 else "the right one is down") for n in range(100)))
+    op = failing(*(TemporaryError("the left one is down" if n % 2 else "the right one is down") for n in range(100)))
     op.advance(3600)
     assert len(op.calls()) > 10
     assert sorted(count for _, count in recorded_events(op)) == [1, 1]
@@ -66,14 +66,14 @@ def test_alternating_failures_record_one_event_each(failing):
 
 @pytest.mark.rule("17.5")
 def test_event_lost_in_an_outage_is_recorded_by_a_retry(failing):
-    op = failing(*(ValueError("a") for _ in range(100)))
+    op = failing(*(TemporaryError("a") for _ in range(100)))
     op.fail("create", "events").times(20, status=503)
     op.advance(3600)
-    assert recorded_events(op) == [("reconcile failed: ValueError: a", 1)]
+    assert recorded_events(op) == [("reconcile failed: TemporaryError: a", 1)]
 
 
 def test_event_dropped_on_leadership_loss_is_recorded_later(failing):
-    op = failing(*(ValueError("a") for _ in range(100)))
+    op = failing(*(TemporaryError("a") for _ in range(100)))
     op.fail("create", "events").once(status=503)
     op.advance(2)
     op.lose_leadership()
@@ -81,7 +81,7 @@ def test_event_dropped_on_leadership_loss_is_recorded_later(failing):
     assert recorded_events(op) == []
     op.gain_leadership()
     op.advance(100)
-    assert recorded_events(op) == [("reconcile failed: ValueError: a", 1)]
+    assert recorded_events(op) == [("reconcile failed: TemporaryError: a", 1)]
 
 
 @pytest.mark.rule("17.5")
@@ -90,7 +90,7 @@ def test_events_dropped_from_a_full_buffer_are_recorded_by_retries(webapps, monk
     monkeypatch.setattr(recorder, "_WAITING", 5)
 
     async def reconcile():
-        raise ValueError("a")
+        raise TemporaryError("a")
 
     op = webapps(reconcile)
     names = {f"shop-{n}" for n in range(100)}
@@ -104,12 +104,12 @@ def test_events_dropped_from_a_full_buffer_are_recorded_by_retries(webapps, monk
 
 @pytest.mark.rule("17.5")
 def test_failure_after_a_success_increments_the_event_count(failing):
-    op = failing(ValueError("a"), None, ValueError("a"), ValueError("a"))
+    op = failing(TemporaryError("a"), None, TemporaryError("a"), TemporaryError("a"))
     op.settle()
-    assert recorded_events(op) == [("reconcile failed: ValueError: a", 1)]
+    assert recorded_events(op) == [("reconcile failed: TemporaryError: a", 1)]
     op.trigger(("webapps", "shop"))
     op.settle()
-    assert recorded_events(op) == [("reconcile failed: ValueError: a", 2)]
+    assert recorded_events(op) == [("reconcile failed: TemporaryError: a", 2)]
 
 
 @pytest.mark.rule("17.5")
@@ -187,7 +187,7 @@ def test_throttled_patch_records_no_event(webapps):
 def test_cancelled_reconcile_records_no_event(webapps):
 
     async def reconcile():
-        raise ValueError("never reached")
+        raise RuntimeError("never reached")
 
     op = webapps(reconcile)
     with op.pause("reconcile"):
@@ -204,7 +204,7 @@ def test_no_failure_events_for_event_objects(event_injector, registry):
 
     @opkit.reconcile("v1", "events", registry=registry)
     async def reconcile():
-        raise ValueError("a")
+        raise TemporaryError("a")
 
     op = event_injector(registry)
     about = {"kind": "Pod", "name": "p", "namespace": "default"}
@@ -217,7 +217,7 @@ def test_custom_resource_named_events_gets_failure_events(event_injector, regist
 
     @opkit.reconcile("example.com", "v1", "events", registry=registry)
     async def reconcile():
-        raise ValueError("a")
+        raise TemporaryError("a")
 
     op = event_injector(registry)
     op.add(("example.com", "v1", "events"), "party")
@@ -228,15 +228,15 @@ def test_custom_resource_named_events_gets_failure_events(event_injector, regist
 def test_failure_events_can_be_disabled(failing):
     settings = opkit.Settings()
     settings.events.failures = False
-    op = failing(ValueError("a"), settings=settings)
+    op = failing(TemporaryError("a"), settings=settings)
     op.settle()
     assert recorded_events(op) == []
 
 
 @pytest.mark.rule("17.6")
 def test_failure_events_are_excluded_from_recorded_writes(failing):
-    op = failing(ValueError("a"), None, ValueError("a"))
+    op = failing(TemporaryError("a"), None, TemporaryError("a"))
     op.settle()
     assert op.writes() == []
     op.check_idempotent(("webapps", "shop"))
-    assert recorded_events(op) == [("reconcile failed: ValueError: a", 2)]
+    assert recorded_events(op) == [("reconcile failed: TemporaryError: a", 2)]

@@ -241,12 +241,18 @@ def test_a_validators_own_words_stay(reconcile, output, spec, message):
 
 
 def test_the_condition_has_only_the_first_line(event_injector, registry, reconcile):
-    reconcile()(lambda: Login(password="abc"))
+    @reconcile()
+    def log_in():
+        try:
+            Login(password="abc")
+        except pydantic.ValidationError as error:
+            raise opkit.PermanentError(str(error)) from error
+
     op = event_injector(registry)
     web = op.add("webapps", "shop")
     op.advance(0.5)
     messages = [condition["message"] for condition in op.get(web).status["conditions"]]
-    assert any(message.endswith("ValidationError: 1 validation error for Login") for message in messages)
+    assert any(message.endswith("PermanentError: 1 validation error for Login") for message in messages)
 
 
 def test_an_ordinary_dict_with_similar_keys_stays(reconcile, output):

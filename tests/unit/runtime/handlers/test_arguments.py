@@ -123,7 +123,7 @@ def test_temporary_error_in_a_startup_handler_is_retried_after_a_second(event_in
     assert len([line for line in caplog.messages if "will be retried: the database is away" in line]) == 2
 
 
-def test_probes_report_values_and_errors_independently(registry):
+def test_probes_report_values_and_errors_independently(registry, caplog):
 
     @opkit.probe(registry=registry, id="good")
     def good(memo):
@@ -145,7 +145,8 @@ def test_probes_report_values_and_errors_independently(registry):
         await asyncio.wait({running})
 
     asyncio.run(main())
-    assert seen["good"] == {"n": 1} and "down" in seen["bad"]
+    assert seen["good"] == {"n": 1} and "OSError" in seen["bad"] and "down" not in seen["bad"]
+    assert "The probe bad failed: OSError: down" in caplog.text
 
 
 @pytest.mark.parametrize("is_async", [True, False], ids=["async", "plain"])

@@ -39,7 +39,7 @@ def run(webapps):
 @pytest.mark.full(keep=2)
 def test_a_manifest_without_a_name_is_reported(run, verb, rest):
     _, error = run(lambda cluster: getattr(cluster, verb)({**CONFIGMAP, **rest}))
-    assert type(error) is ValueError
+    assert isinstance(error, ValueError)
     assert f"cluster.{verb}(): the ConfigMap has no name; set metadata.name" in str(error)
 
 
@@ -56,7 +56,7 @@ def test_a_manifest_without_a_name_is_reported(run, verb, rest):
 @pytest.mark.full(keep=2)
 def test_a_malformed_manifest_is_reported(run, verb, body, message):
     _, error = run(lambda cluster: getattr(cluster, verb)(body))
-    assert type(error) is TypeError and message in str(error)
+    assert isinstance(error, TypeError) and message in str(error)
 
 
 def test_an_owner_without_a_uid_is_reported(run):
@@ -107,7 +107,7 @@ def test_bodies_are_serialized_as_for_a_real_server(webapps, verb, value, expect
             if name == "shop":
                 results.append(WRITES[verb](cluster, value).spec["value"])
         except (TypeError, opkit.Invalid) as error:
-            results.append(type(error))
+            results.append(TypeError if isinstance(error, TypeError) else opkit.Invalid)
 
     op = webapps(reconcile)
     op.add("webapps", "shop")

@@ -298,7 +298,8 @@ def test_validator_that_raises_is_reported_as_a_validation_failure(typed, caplog
     op = typed(reconcile, finalizer=cleanup)
     shop = op.add("webapps", "shop", spec={"names": []})
     op.drain()
-    assert [event["message"] for event in op.list("events")] == ["spec: IndexError: list index out of range"]
+    (event,) = op.list("events")
+    assert event["message"].startswith("spec: IndexError (for details")
     assert "return value[:1] or value[7]" in caplog.text
     op.delete(shop)
     op.drain()

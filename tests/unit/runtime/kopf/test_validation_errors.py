@@ -10,7 +10,10 @@ def test_the_log_the_events_and_the_stored_progress_omit_the_input(event_injecto
 
         @kopf.on.create(*THINGS)
         async def created(**_):
-            pydantic.TypeAdapter(int).validate_python("sword" + "fish")
+            try:
+                pydantic.TypeAdapter(int).validate_python("sword" + "fish")
+            except pydantic.ValidationError as error:
+                raise kopf.TemporaryError(str(error)) from error
     """
     op = event_injector(write(source))
     thing = op.add("things", "a", spec={})

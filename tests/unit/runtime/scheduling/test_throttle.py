@@ -261,13 +261,13 @@ def test_a_failure_beside_throttled_in_a_task_group_is_reported(webapps):
     async def reconcile():
         async with asyncio.TaskGroup() as group:
             group.create_task(request(opkit.Throttled(300)))
-            group.create_task(request(ValueError("bad tier")))
+            group.create_task(request(opkit.TemporaryError("bad tier")))
 
     op = webapps(reconcile, error_condition="Ready")
     web = op.add("webapps", "a")
     op.advance(299)
     assert len(op.calls()) == 1
-    assert "ValueError: bad tier" in op.get(web).status["conditions"][0]["message"]
+    assert "TemporaryError: bad tier" in op.get(web).status["conditions"][0]["message"]
 
 
 @pytest.mark.rule("6.14")
