@@ -63,7 +63,7 @@ def render(addon: Addon) -> str:
     values = addon.spec.model_dump_json(exclude_none=True)
     helm = subprocess.run([*command, "--values=-"], input=values, capture_output=True, encoding="utf-8", timeout=60)
     if helm.returncode != 0:
-        raise RuntimeError(f"helm template failed: {helm.stderr.strip()}")
+        raise opkit.TemporaryError(f"helm template failed: {helm.stderr.strip()}")
     return helm.stdout
 
 

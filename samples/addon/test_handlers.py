@@ -85,7 +85,7 @@ def test_an_object_that_the_chart_drops_is_pruned(op, helm):
     [
         (printed("", 1, "Error: parse error"), "parse error"),
         (printed(without("Service"), -9), "helm template failed"),
-        (subprocess.TimeoutExpired("helm", 60), "timed out"),
+        (subprocess.TimeoutExpired("helm", 60), "TimeoutExpired"),
     ],
     ids=["error", "killed", "timeout"],
 )

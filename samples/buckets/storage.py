@@ -8,8 +8,8 @@ import aiohttp
 import opkit
 
 
-class StorageError(Exception):
-    """Report an error response. Unlike aiohttp's error, this does not carry the request's credentials."""
+class StorageError(opkit.TemporaryError):
+    """Report an error response to the bucket's user. Unlike aiohttp's error, this carries no credentials."""
 
     def __init__(self, status: int) -> None:
         super().__init__(f"the storage service responded with {status}")
