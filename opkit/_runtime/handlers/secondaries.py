@@ -123,10 +123,6 @@ class Secondaries:
         self._omissions: dict[str, tuple[ObjectReader, NotSynced]] = {}
         """By the UID of each object being handled: why a result of `secondary()` may have been incomplete."""
         self._has_warned_of_omission = False
-        self._ambiguous: set[tuple[str, str]] = set()
-        """The resources for which a lookup that needs a namespace has been logged."""
-        self._local: dict[str, set[ObjectReader]] = {}
-        """By the UID of each object being handled: the readers that are known to stay in its namespace."""
         self.missed_reads: dict[str, MissedReads] = {}
         """By the UID of each object being reconciled."""
         self.follow_ups = FollowUps()
@@ -230,7 +226,6 @@ class Secondaries:
         uid = identity(primary)
         self._unrefreshed.pop(uid, None)
         self._omissions.pop(uid, None)
-        self._local.pop(uid, None)
         self.missed_reads.pop(uid, None)
         for member in self._visible_to(handler):
             if member.dynamic is not None:
@@ -429,8 +424,19 @@ class Secondaries:
             self._note_unwatched_read(primary, selector_of(name_parts(resource)), query, ())
         if source is not None and readers:
             readers = _from_source(readers, source)
-        if len(readers) > 1 and child is not _ALL and namespace is None:
-            self._warn_if_ambiguous(readers, primary, handler)
+        found = self._read_nearest(readers, primary, handler, child, namespace)
+        if found and isinstance(child, str) and namespace is None and source is None:
+            self._check_not_in_place_of_child(readers, primary, handler, found[0])
+        return found
+
+    def _read_nearest(
+        self,
+        readers: list[ObjectReader],
+        primary: Raw,
+        handler: Handler,
+        child: str | _ALL | None,
+        namespace: str | None,
+    ) -> list[Body]:
         # A list of an object's own Secrets must not also have the credentials of what it refers to.
         direct = [reader for reader in readers if reader.via is None]
         chained = [reader for reader in readers if reader.via is not None]
@@ -444,28 +450,21 @@ class Secondaries:
         own = metadata(primary).get("namespace")
         return self._read_from(chained, primary, handler, child, own) if own else []
 
-    def _warn_if_ambiguous(self, readers: list[ObjectReader], primary: Raw, handler: Handler) -> None:
-        """Warn once per resource that a lookup by name could find another namespace's object in place of a child."""
-        owned = next((reader.resource for reader in readers if reader.is_owned), None)
-        if owned is None or owned.kind_key in self._ambiguous:
+    def _check_not_in_place_of_child(
+        self, readers: list[ObjectReader], primary: Raw, handler: Handler, found: Body
+    ) -> None:
+        """Raise `PermanentError` if a read that may have meant a child has found another namespace's non-child."""
+        if found.namespace in (None, metadata(primary).get("namespace")):
             return
-        uid = identity(primary)
-        # A task that a handler has started may read after `release`.
-        local = self._local.setdefault(uid, set()) if uid in self._unrefreshed else set()
-        related = [reader for reader in readers if not reader.is_owned and reader not in local]
-        if not any(reader.reaches_other_namespaces(primary) for reader in related):
-            local.update(related)
-            return
-        self._ambiguous.add(owned.kind_key)
-        logger.warning(
-            "%s calls secondary() for one %s without a namespace, but %s %s also refers to that kind in another "
-            "namespace. If a child is missing, the call can return that namespace's object with the same name. Pass "
-            "namespace= to secondary().",
-            handler.name,
-            owned.kind,
-            primary.get("kind"),
-            reference(primary),
-        )
+        owned, resource = [reader for reader in readers if reader.is_owned], readers[0].resource
+        # With `owns="*"`, a kind has no reader before its first child.
+        may_own = owned or any(dynamic.covers(resource) for dynamic in self.owning_any(handler))
+        if may_own and not self._read_all(owned, primary, handler, None, found.name):
+            # A handler may take `LookupError` for a missing child. Users read the text, so it omits the namespace.
+            raise PermanentError(
+                f"secondary() found no child {resource.kind} {found.name}, but another namespace's object with that "
+                "name; pass namespace= to say which one the handler needs"
+            )
 
     def _named_in(
         self, readers: list[ObjectReader], primary: Raw, handler: Handler, name: str | None

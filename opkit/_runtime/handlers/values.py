@@ -135,8 +135,8 @@ class Secondary(Protocol):
 
     A reconcile handler also finds its restored, orphaned and retained children, and by name the released ones.
 
-    Pass `namespace` for a child if the object also refers to its kind in another namespace. Otherwise that
-    namespace's object with the same name is returned while the child is missing, and opkit logs a warning.
+    If the controller owns the kind, or `"*"`, a read by name raises `PermanentError` rather than return an object of
+    another namespace that is no child. Pass `namespace` or `source` to say which object you need.
 
     `source` limits the result to the objects of one `@opkit.references` or `@opkit.secondary` function.
 

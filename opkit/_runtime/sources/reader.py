@@ -171,19 +171,6 @@ class SecondaryReader:
         """Return the namespaces in which a references function has last given a name."""
         return self._references(primary).namespaces_of(name)
 
-    def reaches_other_namespaces(self, primary: Raw) -> bool:
-        """Return whether a primary object refers or is mapped to objects in another namespace, existing or not."""
-        if not self.resource.namespaced:
-            return False
-        namespaces = set(self._references(primary).named_namespaces)
-        for selector in self._references(primary).selectors:
-            if selector.namespaces is None and selector.query.namespace is None:
-                return True
-            namespaces.update(selector.namespaces or ())
-        if self._referenced is None:  # only the objects of a mapper can tell
-            namespaces.update(metadata(raw).get("namespace") for raw in self._read_known(primary, []))
-        return not namespaces <= {metadata(primary).get("namespace")}
-
     def is_invalid_referrer(self, primary: Raw) -> bool:
         """Return whether a primary object's own references function fails for it, or can't be called."""
         return self._references(primary).is_invalid

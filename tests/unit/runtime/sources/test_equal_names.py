@@ -24,7 +24,7 @@ def relate_the_platforms_secret(registry, relation):
 def run(start, registry, **spec):
     """Start an operator that stores the namespaces of the Secret without and with `namespace=`."""
 
-    @opkit.reconcile(BUCKETS, owns=["secrets"], registry=registry)
+    @opkit.reconcile(BUCKETS, registry=registry)
     async def reconcile(secondary, patch):
         found = secondary("secrets", "login"), secondary("secrets", "login", "platform")
         patch.status["found"] = [secret.namespace if secret else "none" for secret in found]
@@ -102,67 +102,76 @@ def test_the_cleanup_of_an_invalid_object_gets_only_what_the_provider_names(even
     assert namespaces == [expected]
 
 
-def lookup_warnings(caplog):
-    return [message for message in caplog.messages if "Pass namespace= to secondary()" in message]
+def login(namespace, **fields):
+    return {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "login", "namespace": namespace}, **fields}
 
 
-@pytest.mark.full(keep=4)
+def is_refused(call):
+    return isinstance(call.error, opkit.PermanentError) and "pass namespace=" in str(call.error)
+
+
+@pytest.mark.full(keep=8)
+@pytest.mark.parametrize("owns", ["secrets", "*"])
 @pytest.mark.parametrize("relation", ["chain", "name", "selector", "mapper"])
-def test_a_lookup_of_an_owned_kind_warns_once_before_names_collide(start, registry, caplog, relation):
+def test_a_missing_child_is_not_replaced_by_another_namespaces_object(start, registry, relation, owns):
     relate_the_platforms_secret(registry, relation)
 
-    @opkit.reconcile(BUCKETS, owns=["secrets"], registry=registry)
-    def reconcile(name, secondary, patch):
-        patch.status["found"] = bool(secondary("secrets", f"{name}-key"))
+    @opkit.reconcile(BUCKETS, owns=[owns], registry=registry)
+    async def reconcile(secondary, cluster):
+        stored = secondary("secrets", "login")
+        await cluster.sync([login("team-a", data=stored["data"] if stored else {})])
 
     op = start(registry)
+    op.add(login("platform", data={"password": "cm9vdA=="}))
     op.add("configs", "default", "platform")
-    if relation == "mapper":  # the others need no Secret
-        op.add("secrets", "login", "platform")
     op.advance(5)
     op.add("buckets", "photos", "team-a")
-    assert found(op) is False
-    op.modify(("buckets", "photos", "team-a"), {"spec": {"size": 2}})
-    assert found(op) is False
-    (warning,) = lookup_warnings(caplog)
-    assert "reconcile calls secondary() for one Secret" in warning
-    assert "Bucket team-a/photos" in warning
+    op.advance(5)
+    assert is_refused(op.calls()[-1]) and "platform" not in str(op.calls()[-1].error)
+    assert not op.exists("secrets", "login", "team-a")
 
 
-def test_the_warning_comes_when_the_object_first_refers_to_another_namespace(event_injector, registry, caplog):
-    opkit.references(CONFIGS, of=BUCKETS, registry=registry)(lambda: ("platform", "default"))
-    opkit.references("secrets", of=BUCKETS, registry=registry)(lambda spec: (spec.get("namespace"), "login"))
-    op = run(event_injector, registry)
-    assert found(op) == ["none", "none"]
-    assert not lookup_warnings(caplog)
-    op.modify(("buckets", "photos", "team-a"), {"spec": {"namespace": "platform"}})
-    assert found(op) == ["platform", "platform"]
-    assert len(lookup_warnings(caplog)) == 1
+@pytest.mark.parametrize("owns", ["secrets", "*"])
+@pytest.mark.parametrize("namespace", ["team-a", "platform"])
+def test_a_child_is_returned_even_if_its_name_is_also_referred_to(event_injector, registry, owns, namespace):
+    relate_the_platforms_secret(registry, "name")
 
-
-@pytest.mark.parametrize(("selected", "count"), [("team-a", 0), ("platform", 1)])
-def test_a_namespace_selector_warns_if_it_matches_another_namespace(event_injector, registry, caplog, selected, count):
-    opkit.references(CONFIGS, of=BUCKETS, registry=registry)(lambda: ("platform", "default"))
-
-    @opkit.references("secrets", of=BUCKETS, namespace_selectors=True, registry=registry)
-    def logins():
-        return opkit.select({"app": "none"}, namespace_selector={"kubernetes.io/metadata.name": selected})
-
-    assert found(run(event_injector, registry)) == ["none", "none"]
-    assert len(lookup_warnings(caplog)) == count
-
-
-def test_a_cluster_scoped_owner_is_warned_of_any_namespace(event_injector, registry, caplog):
-    opkit.references("secrets", of="namespaces", registry=registry)(lambda: ("platform", "login"))
-
-    @opkit.reconcile("namespaces", owns=["secrets"], registry=registry)
-    async def reconcile(name, secondary):
-        secondary("secrets", name)
+    @opkit.reconcile(BUCKETS, owns=[owns], cross_namespace=True, registry=registry)
+    async def reconcile(secondary, cluster, patch):
+        await cluster.sync([login(namespace)])
+        patch.status["found"] = secondary("secrets", "login").namespace
 
     op = event_injector(registry)
-    op.add("namespaces", "team-a")
+    op.add("namespaces", "platform")
+    if namespace == "team-a":
+        op.add(login("platform"))
+    op.add("buckets", "photos", "team-a")
+    assert found(op) == namespace
+
+
+def test_a_finalizer_gets_no_object_in_place_of_a_child(event_injector, registry):
+    relate_the_platforms_secret(registry, "name")
+    opkit.reconcile(BUCKETS, owns=["secrets"], registry=registry)(lambda: None)
+    opkit.finalizer(BUCKETS, name="example.com/cleanup", registry=registry)(
+        lambda secondary: secondary("secrets", "login")
+    )
+    op = event_injector(registry)
+    op.add(login("platform"))
+    bucket = op.add("buckets", "photos", "team-a")
     op.settle()
-    assert len(lookup_warnings(caplog)) == 1
+    op.delete(bucket)
+    op.advance(5)
+    assert is_refused(op.calls()[-1]) and op.exists(bucket)
+
+
+def test_any_namespace_is_another_for_a_cluster_scoped_owner(event_injector, registry):
+    opkit.references("secrets", of="nodes", registry=registry)(lambda: ("platform", "login"))
+    opkit.reconcile("nodes", owns=["secrets"], registry=registry)(lambda name, secondary: secondary("secrets", name))
+    op = event_injector(registry)
+    op.add(login("platform"))
+    op.add("nodes", "login")
+    op.advance(5)
+    assert is_refused(op.calls()[-1])
 
 
 def provider():
@@ -170,28 +179,30 @@ def provider():
 
 
 @pytest.mark.parametrize(
-    ("target", "owns", "look_up"),
+    ("owns", "look_up", "expected"),
     [
-        ("login", "secrets", lambda secondary: secondary("secrets", "key")),
-        (("team-a", "login"), "secrets", lambda secondary: secondary("secrets", "key")),
-        (opkit.select({}), "secrets", lambda secondary: secondary("secrets", "key")),
-        (None, "secrets", lambda secondary: secondary("secrets", "key", "team-a")),
-        (None, "secrets", lambda secondary: secondary("secrets")),
-        (None, "secrets", lambda secondary: secondary("secrets", "login", source=provider)),
-        (None, "configmaps", lambda secondary: [secondary("secrets", "login"), secondary("configmaps", "key")]),
+        ("secrets", lambda secondary: secondary("secrets", "key"), None),
+        ("secrets", lambda secondary: secondary("secrets", "login", "team-a"), None),
+        ("secrets", lambda secondary: secondary("secrets", "login", "platform"), "login"),
+        ("secrets", lambda secondary: secondary("secrets")[0], "login"),
+        ("*", lambda secondary: secondary("secrets", "login", source=provider), "login"),
+        ("configmaps", lambda secondary: secondary("secrets", "login"), "login"),
+        ("nodes", lambda secondary: secondary("nodes", "shared"), "shared"),
     ],
-    ids=["name", "pair", "selector", "namespace", "list", "source", "not owned"],
+    ids=["another name", "own namespace", "namespace", "list", "source", "not owned", "cluster-scoped"],
 )
-def test_an_unambiguous_lookup_does_not_warn(event_injector, registry, caplog, outcomes, target, owns, look_up):
-    opkit.references("secrets", of=BUCKETS, registry=registry)(provider if target is None else lambda: target)
+def test_an_unambiguous_read_succeeds(event_injector, registry, owns, look_up, expected):
+    opkit.references("secrets", of=BUCKETS, registry=registry)(provider)
+    opkit.references("nodes", of=BUCKETS, registry=registry)(lambda: "shared")
+    names = []
 
-    @opkit.reconcile(BUCKETS, owns=[owns], registry=registry)
+    @opkit.reconcile(BUCKETS, owns=[owns], cross_namespace=True, registry=registry)
     async def reconcile(secondary):
-        look_up(secondary)
+        names.append((found := look_up(secondary)) and found.name)
 
     op = event_injector(registry)
-    op.add("secrets", "login", "platform")
+    op.add(login("platform"))
+    op.add("nodes", "shared")
     op.add("buckets", "photos", "team-a")
     op.advance(5)
-    assert outcomes(op)[-1] == "success"
-    assert not lookup_warnings(caplog)
+    assert names[-1:] == [expected]
