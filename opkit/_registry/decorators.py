@@ -285,6 +285,7 @@ def references[F: Callable[..., Any]](
     of: ResourceName | Watch | None = None,
     protect: bool = False,
     namespace_selectors: bool = False,
+    cross_namespace: bool = False,
     on_add: BodyFilter | None = None,
     on_update: UpdateFilter | None = None,
     on_delete: DeleteFilter | None = None,
@@ -301,13 +302,15 @@ def references[F: Callable[..., Any]](
     primary object's namespace), a `(namespace, name)` pair, an `opkit.select(...)`, an iterable of these, or `None`.
 
     With `"*"` as the resource, it returns object references of any kind: mappings or models with `apiVersion`, `kind`,
-    `name` and optionally `namespace`.
+    `name` and optionally `namespace`. One without `apiVersion`, `apiGroup` or `group` is to the core group.
 
     - `of`: the primary resource, or a resource that it refers to. The references then form a chain.
     - `protect`: whether a finalizer keeps each named object from being deleted while any object refers to it. The
       function must then return only names.
     - `namespace_selectors`: whether the function may use `opkit.select(..., namespace_selector=)`. The operator then
       watches the metadata of all Namespaces, which needs a ClusterRole.
+    - `cross_namespace`: with `"*"`, whether a namespaced object may refer to another namespace. Whoever writes the
+      reference can then have the operator read any watched namespace. A named resource always allows that.
     - `on_add`: a filter for additions, `(body)`, and for objects that start to match. There are no default filters.
     - `on_update`: a filter for updates, `(new, old)`.
     - `on_delete`: a filter for deletions, `(body)` or `(body, final_state_unknown)`, and for objects that stop

@@ -305,6 +305,7 @@ class ResourceGroup:
         selects_namespaces = self.problems.attempt(
             declaration.place, options.flag, declaration.namespace_selectors, "namespace_selectors"
         )
+        crosses = self.problems.attempt(declaration.place, options.flag, declaration.cross_namespace, "cross_namespace")
         if resource == ANY_KIND and (protect or selects_namespaces):
             option = "protect" if protect else "namespace_selectors"
             self.problems.add(declaration.place, f'{option}=True can\'t be combined with "*"; name the resource')
@@ -322,6 +323,7 @@ class ResourceGroup:
             protect=protect,
             filters=compile_filters(declaration, (), self.problems),
             namespace_selectors=bool(selects_namespaces),
+            cross_namespace=bool(crosses),
         )
 
     def _watch(self, declaration: Declaration) -> WatchOptions:

@@ -192,6 +192,8 @@ class Reference:
     """In a chain, the reference that leads to the objects for which the function is called."""
     filters: Filters = Filters()
     namespace_selectors: bool = False
+    cross_namespace: bool = False
+    """With `"*"`: whether a namespaced object may refer to another namespace."""
 
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)

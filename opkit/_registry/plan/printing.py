@@ -66,6 +66,7 @@ def _resource_lines(resource: ResourcePlan) -> Iterator[str]:
     for reference in _references(resource):
         how = (f" through {reference.of}" if reference.via else "") + (", protected" if reference.protect else "")
         how += ", with namespace selectors" if reference.namespace_selectors else ""
+        how += ", across namespaces" if reference.cross_namespace else ""
         yield f"references {Watched(reference.resource, reference.watch)}{how}: {_handler(reference.function)}"
         yield from _indented(_filter_lines(reference.filters))
     for poll in resource.polls:
@@ -352,6 +353,7 @@ def _reference_dict(reference: Reference) -> dict[str, Any]:
         "through": str(reference.of) if reference.via else None,
         "protect": reference.protect,
         "namespace_selectors": reference.namespace_selectors,
+        "cross_namespace": reference.cross_namespace,
         "filters": _filters_dict(reference.filters),
     }
 

@@ -34,11 +34,17 @@ class References(Protocol):
 
     def update(self, uid: str) -> None: ...
 
-    def places(self, primary: Raw) -> Iterable[tuple[ResourceSelector, Scope]]: ...
+    def hold(self, primary: Raw) -> None: ...
 
-    def names_in(self, primary: Raw, resource: Resource) -> Iterable[tuple[str | None, str]]: ...
+    def release(self, uid: str) -> None: ...
+
+    def places(self, primary: Raw) -> Mapping[ResourceSelector, Collection[Scope]]: ...
+
+    def names_in(self, primary: Raw, resource: Resource, *, with_refused: bool) -> Iterable[tuple[str | None, str]]: ...
 
     def check(self, primary: Raw) -> None: ...
+
+    def check_allowed(self, primary: Raw, resource: Resource) -> None: ...
 
 
 class DynamicKinds:
@@ -85,8 +91,7 @@ class DynamicKinds:
         for function in self.references.values():
             function.update(uid)
         raw = self._selector.store.get(uid)
-        needs = self._declared_needs(raw) if raw is not None and self._selector.view.matches(raw) else ()
-        after = dict.fromkeys(need.watch for need in needs)
+        after = dict.fromkeys(self._declared(raw) if raw is not None and self._selector.view.matches(raw) else ())
         for watch in self._used.pop(uid, ()):
             if watch in after:
                 continue
@@ -135,9 +140,9 @@ class DynamicKinds:
             del self.watches[watch.reference, watch.kind]
             self._all_watches.remove(watch)
 
-    def _declared_needs(self, primary: Raw) -> Iterator[Need]:
-        yield from self._child_needs(primary, self._recorded(primary))
-        yield from self.reference_needs(primary)
+    def _declared(self, primary: Raw) -> Iterator[DynamicWatch]:
+        yield from map(self.watch_of, self._recorded(primary))
+        yield from self.referenced(primary)
 
     def _recorded(self, owner: Raw) -> list[ResourceSelector]:
         try:
@@ -153,21 +158,25 @@ class DynamicKinds:
         """Return the kinds of which an object may have children."""
         return self._child_needs(owner, [*self._recorded(owner), *self._held.get(identity(owner), ())])
 
-    def reference_needs(self, primary: Raw) -> list[Need]:
-        """Return the kinds and namespaces that an object refers to."""
-        return [
-            Need(self.watch_of(kind, reference), namespace)
+    def referenced(self, primary: Raw) -> dict[DynamicWatch, Collection[Scope]]:
+        """Return the watches of the kinds that an object refers to, each with its namespaces."""
+        return {
+            self.watch_of(kind, reference): namespaces
             for reference, function in self.references.items()
-            for kind, namespace in function.places(primary)
-        ]
+            for kind, namespaces in function.places(primary).items()
+        }
+
+    def needed(self, primary: Raw) -> dict[DynamicWatch, Collection[Scope]]:
+        """Return the watches of all kinds that an object needs, each with its namespaces."""
+        return {need.watch: [need.namespace] for need in self.child_needs(primary)} | self.referenced(primary)
 
     def needs(self, primary: Raw) -> list[Need]:
-        """Return all kinds that an object needs."""
-        return [*self.child_needs(primary), *self.reference_needs(primary)]
+        """Return all kinds and namespaces that an object needs."""
+        return [Need(watch, one) for watch, namespaces in self.needed(primary).items() for one in namespaces]
 
     def readers(self, primary: Raw) -> list[ObjectReader]:
         """Return the readers of the kinds that an object needs, as far as they are watched."""
-        return list(dict.fromkeys(need.watch.reader for need in self.needs(primary) if need.watch.reader is not None))
+        return [watch.reader for watch in self.needed(primary) if watch.reader is not None]
 
     def newest(self, primary: Raw) -> Raw:
         """Return the newest known body of an object."""
@@ -204,6 +213,8 @@ class DynamicKinds:
         """Drop what was kept for one handler call."""
         self.after_success.pop(uid, None)
         self._held.pop(uid, None)
+        for function in self.references.values():
+            function.release(uid)
 
     def forget(self, uid: str) -> None:
         """Stop an object from waiting."""

@@ -2,14 +2,15 @@
 
 import asyncio
 import math
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.reconcile.triggers import Trigger
 from opkit._core.timing.clock import Clock
+from opkit._runtime.cache.progress import Scope
 from opkit._runtime.dynamic.watch import DynamicWatch, Need
 from opkit._runtime.scheduling.scheduler import Scheduler
-from opkit.errors import ApiError, Forbidden
+from opkit.errors import ApiError, Forbidden, NotSynced
 
 # Seconds from the start of a watch until which its list is awaited: by an active run, and by one in the queue.
 _WAIT_IN_RUN = 2.0
@@ -66,6 +67,14 @@ class Waits:
         if need.watch.reference is None:
             message += ". Children also need get, create, patch and delete"
         return Forbidden(message)
+
+    def check(self, uid: str, watch: DynamicWatch, namespaces: Collection[Scope]) -> None:
+        """Raise `NotSynced` if a kind has a `problem` in one of some namespaces."""
+        if self._cause(Need(watch, None)) is None:
+            return  # it has none anywhere, so a read need not go through them
+        for namespace in namespaces:
+            if (error := self.problem(uid, Need(watch, namespace))) is not None:
+                raise NotSynced(error.message)
 
     def _cause(self, need: Need) -> ApiError | None:
         if not need.watch.is_looked_up:

@@ -10,7 +10,7 @@ from opkit._logging import get_logger
 from opkit._runtime.dynamic.kinds import DynamicKinds
 from opkit._runtime.dynamic.watch import DynamicWatch
 from opkit._runtime.resource.object_reader import ObjectReader
-from opkit.errors import ApiError, NotSynced
+from opkit.errors import ApiError
 
 logger = get_logger("opkit.secondary")
 
@@ -24,12 +24,9 @@ def check_read(
     dynamic: DynamicKinds, primary: Raw, selector: ResourceSelector, *, is_reconcile: bool, has_reader: bool
 ) -> None:
     """Raise `NotSynced` if `secondary()` would miss objects, because their kind is not watched."""
-    for need in dynamic.needs(primary):
-        if (
-            _may_hide(need.watch, selector, is_reconcile, has_reader)
-            and (error := dynamic.waits.problem(identity(primary), need)) is not None
-        ):
-            raise NotSynced(error.message)
+    for watch, namespaces in dynamic.needed(primary).items():
+        if _may_hide(watch, selector, is_reconcile, has_reader):
+            dynamic.waits.check(identity(primary), watch, namespaces)
 
 
 def _may_hide(watch: DynamicWatch, selector: ResourceSelector, is_reconcile: bool, has_reader: bool) -> bool:
@@ -50,9 +47,10 @@ def check_references(dynamic: DynamicKinds, primary: Raw) -> None:
     """Raise `PermanentError` or `NotSynced` if a change of a referenced object would go unnoticed."""
     for function in dynamic.references.values():
         function.check(primary)
-    for need in dynamic.reference_needs(primary):
-        if (error := dynamic.waits.problem(identity(primary), need)) is not None:
-            raise NotSynced(error.message)
+    for watch, namespaces in dynamic.referenced(primary).items():
+        dynamic.waits.check(identity(primary), watch, namespaces)
+        if watch.reference is not None and watch.reader is not None:
+            dynamic.references[watch.reference].check_allowed(primary, watch.reader.resource)
 
 
 class UnwatchedReads:

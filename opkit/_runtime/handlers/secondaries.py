@@ -189,6 +189,8 @@ class Secondaries:
             if (dynamic := member.dynamic) is not None:
                 if handlers[0] is not self._plan.reconcile or is_deleting(primary):  # its record was not restored
                     dynamic.hold(identity(primary), dynamic.kinds_with_children(identity(primary)))
+                for function in dynamic.references.values():
+                    function.hold(primary)
                 await dynamic.waits.wait(dynamic.needs(primary))
             for reader in member._readers_of(primary):
                 if not reader.is_owned:
@@ -372,7 +374,7 @@ class Secondaries:
             names = {name for reader in readers for name in reader.referenced(primary)}
             for function in self.dynamic.references.values() if self.dynamic is not None else ():
                 function.check(primary)
-                names.update(function.names_in(primary, resource))
+                names.update(function.names_in(primary, resource, with_refused=True))
             return names
         except (NotSynced, PermanentError) as error:
             logger.info("Not pruning the %s of %s yet: %s", resource.kind_name, reference(primary), error)
@@ -520,6 +522,10 @@ class Secondaries:
         found = {(reader.resource.kind_key, reference(raw)): raw for reader, raw in ranked}
         partial = {id(raw) for reader, raw in ranked if reader.options.metadata_only}
         narrowed = _narrowed(list(found.values()), primary, child, namespace)
+        # A refused reference must not look absent, nor may a third namespace's object stand in for it.
+        if child is _ALL or not any(metadata(raw).get("namespace") == own for raw in narrowed):
+            for reader in readers:
+                reader.check_allowed(primary, namespace, None if child is _ALL else child or "")
         if child is _ALL or (child and not narrowed):
             query = Query(namespace, None if child is _ALL else child)
             _check_watched(readers, primary, query)

@@ -541,9 +541,7 @@ class Wiring:
     def _any_references(self, served: ServedResource, selector: ControllerSelector) -> dict[Reference, AnyReferences]:
         call = self._runtime.call_relation
         return {
-            one: AnyReferences(
-                one.function.name, functools.partial(call, one.function, served.served_as), selector.store
-            )
+            one: AnyReferences(one, functools.partial(call, one.function, served.served_as), selector.store)
             for plan in served.plans
             for one in plan.any_references
         }

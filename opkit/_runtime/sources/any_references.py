@@ -1,12 +1,14 @@
 """Index what a function in `@opkit.references("*")` returns, and show each kind's part to its watch (rule 13.38)."""
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+import dataclasses
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import Any
 
-from opkit._core.api.body import Raw, metadata
+from opkit._core.api.body import Raw, identity, metadata
 from opkit._core.api.resource import Resource, ResourceSelector, TrackedResource
 from opkit._core.safe_text import safe_repr
 from opkit._crd.objects import as_json
+from opkit._registry.plan.parts import Reference
 from opkit._runtime.cache.store import Store
 from opkit._runtime.dynamic.record import MAX_KINDS
 from opkit._runtime.sources.label_index import LabelIndex
@@ -18,29 +20,88 @@ from opkit.errors import PermanentError
 # A kind's scope is unknown until it is discovered, so each reference is also indexed under this namespace.
 _CLUSTER_SCOPED = ""
 
+_FIELDS = ("apiVersion", "apiGroup", "group", "kind", "namespace", "name")
+
+
+@dataclasses.dataclass(slots=True)
+class _Summary:
+    """Keep what each read needs to know of one body's references, so that it need not go through them."""
+
+    primary: Raw
+    is_readable: bool
+    places: dict[ResourceSelector, dict[str | None, None]] = dataclasses.field(default_factory=dict)
+    refused: dict[str, list[ObjectTarget]] = dataclasses.field(default_factory=dict)
+    """By name."""
+
 
 class AnyReferences(ReferenceIndex):
     """Index the cached primary objects by the kinds and names that they refer to."""
 
-    def __init__(self, function: str, call: Callable[[Raw], Any], primaries: Store) -> None:
-        """Create the index. `call` calls the user's function, which is named `function`."""
-        super().__init__(function, lambda raw: _targets_in(call(raw), raw), primaries, LabelIndex(Store()))
+    def __init__(self, declared: Reference, call: Callable[[Raw], Any], primaries: Store) -> None:
+        """Create the index. `call` calls the user's function."""
+        super().__init__(
+            declared.function.name, lambda raw: _targets_in(call(raw), raw, declared), primaries, LabelIndex(Store())
+        )
+        self._held: dict[str, _Summary] = {}
+
+    def hold(self, primary: Raw) -> None:
+        """Let the reads of one handler call share the function's result, until `release`."""
+        self._held[identity(primary)] = self._summary(primary)
+
+    def release(self, uid: str) -> None:
+        """Undo `hold`."""
+        self._held.pop(uid, None)
+
+    def _summary(self, primary: Raw) -> _Summary:
+        held = self._held.get(identity(primary))
+        if held is not None and held.primary is primary:
+            return held
+        summary = _Summary(primary, super().is_readable(primary))
+        for one in self._objects(primary):
+            if one.is_refused:
+                summary.refused.setdefault(one.name, []).append(one)
+            if one.namespace != _CLUSTER_SCOPED:
+                # The kind of a refused target must still be discovered, because it may have no namespaces.
+                namespace = metadata(primary)["namespace"] if one.is_refused else one.namespace
+                summary.places.setdefault(one.kind, {})[namespace] = None
+        if held is not None:  # the handler may read with another body than `hold` got
+            self._held[identity(primary)] = summary
+        return summary
 
     def _objects(self, primary: Raw) -> Iterator[ObjectTarget]:
         return (target for target in self.targets(primary) if isinstance(target, ObjectTarget))
 
-    def places(self, primary: Raw) -> Iterable[tuple[ResourceSelector, str | None]]:
-        """Return each kind that a primary object refers to, with each of its namespaces."""
-        objects = self._objects(primary)
-        return dict.fromkeys((one.kind, one.namespace) for one in objects if one.namespace != _CLUSTER_SCOPED)
+    def places(self, primary: Raw) -> Mapping[ResourceSelector, Collection[str | None]]:
+        """Return each kind that a primary object refers to, with its namespaces."""
+        return self._summary(primary).places
 
-    def names_in(self, primary: Raw, resource: Resource) -> list[Name]:
+    def names_in(self, primary: Raw, resource: Resource, *, with_refused: bool) -> list[Name]:
         """Return the names that a primary object refers to in any version of a resource."""
         return [
             (one.namespace or None, one.name)
             for one in self._objects(primary)
-            if (one.namespace != _CLUSTER_SCOPED) == resource.namespaced and one.kind.matches_kind(resource)
+            if (one.namespace != _CLUSTER_SCOPED) == resource.namespaced
+            and one.kind.matches_kind(resource)
+            and (with_refused or not one.is_refused)
         ]
+
+    def check(self, primary: Raw, *, is_other: bool = False) -> None:
+        if not self._summary(primary).is_readable:
+            super().check(primary, is_other=is_other)
+
+    def check_allowed(
+        self, primary: Raw, resource: Resource, namespace: str | None = None, name: str | None = None
+    ) -> None:
+        """Raise `PermanentError` if a reference with a namespace and name is refused. `None` is a wildcard."""
+        refused = self._summary(primary).refused if resource.namespaced else {}
+        for targets in refused.values() if name is None else [refused.get(name, [])]:
+            for one in targets:
+                if namespace in (None, one.namespace) and one.kind.matches_kind(resource):
+                    raise PermanentError(
+                        f"the reference to {resource.kind} {one.namespace}/{one.name} leaves the object's namespace; "
+                        "remove its namespace, or add cross_namespace=True to @opkit.references of the function "
+                        f"{self.function}"
+                    )
 
 
 class KindIndex:
@@ -55,7 +116,7 @@ class KindIndex:
 
     def targets(self, primary: Raw) -> tuple[Name, ...]:
         """Return the names that a primary object refers to."""
-        return tuple(self._index.names_in(primary, self._resource.current))
+        return tuple(self._index.names_in(primary, self._resource.current, with_refused=False))
 
     def check(self, primary: Raw) -> None:
         """Raise `PermanentError` if a primary object's references are unknown or incomplete."""
@@ -66,6 +127,10 @@ class KindIndex:
                 "which a cluster-scoped object must give"
             )
 
+    def check_allowed(self, primary: Raw, namespace: str | None, name: str | None) -> None:
+        """Raise `PermanentError` if a read asks for the target of a refused reference."""
+        self._index.check_allowed(primary, self._resource.current, namespace, name)
+
     def referrers(self, target: Target) -> tuple[str, ...]:
         """Return the UIDs of the primary objects that refer to a name."""
         if not isinstance(target, tuple):
@@ -73,23 +138,27 @@ class KindIndex:
         return self._index.referrers(ObjectTarget(self._kind, target[0] or _CLUSTER_SCOPED, target[1]))
 
 
-def _targets_in(result: Any, primary: Raw) -> Iterator[ObjectTarget]:
+def _targets_in(result: Any, primary: Raw, declared: Reference) -> Iterator[ObjectTarget]:
     """Yield the targets in a function's result. Raises `TypeError` or `ValueError`."""
+    own = metadata(primary).get("namespace")
     kinds = set()
     for reference in _references_in(result):
         kind = _kind_of(reference)
         kinds.add(kind)
         if len(kinds) > MAX_KINDS:
             raise ValueError(f"an object can refer to at most {MAX_KINDS} kinds; divide them among several objects")
-        yield ObjectTarget(kind, reference.get("namespace") or metadata(primary).get("namespace"), reference["name"])
+        namespace = reference.get("namespace") or own
+        is_refused = bool(own) and namespace != own and not declared.cross_namespace
+        yield ObjectTarget(kind, namespace, reference["name"], is_refused)
         yield ObjectTarget(kind, _CLUSTER_SCOPED, reference["name"])
 
 
 def _references_in(result: Any) -> Iterator[Mapping[str, Any]]:
     """Yield the object references in a result, as JSON. One with an empty name refers to nothing."""
     if isinstance(found := as_json(result), Mapping):
-        if not all(isinstance(found.get(key), str | None) for key in ("name", "namespace")):
-            raise TypeError("the name and the namespace of a reference must be strings")
+        for key in _FIELDS:
+            if not isinstance(found.get(key), str | None):
+                raise TypeError(f"the {key} of a reference must be a string")
         if found.get("name"):
             yield found
         elif found and "name" not in found:
@@ -104,14 +173,12 @@ def _references_in(result: Any) -> Iterator[Mapping[str, Any]]:
 
 
 def _kind_of(reference: Mapping[str, Any]) -> ResourceSelector:
-    """Return the kind of an object reference. Some have `apiGroup` or `group` in place of `apiVersion`."""
-    kind, api_version = reference.get("kind"), reference.get("apiVersion")
-    group = reference.get("apiGroup", reference.get("group"))
-    if isinstance(api_version, str) and api_version:
+    """Return the kind of an object reference. Some have `apiGroup` or `group`, or nothing for the core group."""
+    if not (kind := reference.get("kind")):
+        raise TypeError(f"the reference to {safe_repr(reference['name'])} needs a kind")
+    if api_version := reference.get("apiVersion"):
         group, _, version = api_version.rpartition("/")
     else:
-        version = None
-    if not (isinstance(kind, str) and kind and isinstance(group, str)):
-        raise TypeError(f"the reference to {safe_repr(reference['name'])} needs an apiVersion and a kind")
+        group, version = reference.get("apiGroup") or reference.get("group") or "", None
     ResourceSelector.parse(group, version or "v1", kind)  # only to check the syntax
     return ResourceSelector(kind, group, version or None)

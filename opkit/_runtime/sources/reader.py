@@ -150,6 +150,11 @@ class SecondaryReader:
             return found
         return self._overlay.merge(found, children.detached_keys(owner, lookup), lookup)
 
+    def check_allowed(self, primary: Raw, namespace: str | None, name: str | None) -> None:
+        """Raise `PermanentError` if a read asks for the target of a refused reference (rule 13.38)."""
+        if self._referenced is not None:
+            self._referenced.check_allowed(primary, namespace, name)
+
     def check_watched(self, primary: Raw, namespace: str | None, name: str | None) -> None:
         """Raise `NotSynced` if a read asks for a referenced object that may exist in an unwatched namespace."""
         if self._referenced is None or None in (scopes := self._scopes(metadata(primary).get("namespace"))):

@@ -105,6 +105,11 @@ class Referenced(Relation):
                 self._namespaces.read(primary)
             resolved.is_checked = True
 
+    def check_allowed(self, primary: Raw, namespace: str | None, name: str | None) -> None:
+        """Raise `PermanentError` if a read asks for the target of a refused reference."""
+        if isinstance(self._index, KindIndex):
+            self._index.check_allowed(primary, namespace, name)
+
     def lookup_keys(self, raw: Raw) -> tuple[Key, ...]:
         # Not the referrers, which can change while the secondary object stays the same.
         return name_of(raw), _ANY

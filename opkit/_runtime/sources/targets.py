@@ -28,6 +28,8 @@ class ObjectTarget:
     kind: ResourceSelector
     namespace: str | None
     name: str
+    is_refused: bool = False
+    """Whether the namespace is one that the primary object may not refer to. No event or read matches such a target."""
 
 
 Target = Name | SelectorTarget | ObjectTarget

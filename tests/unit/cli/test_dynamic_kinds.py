@@ -43,6 +43,7 @@ def test_generate_grants_nothing_for_the_wildcard_and_says_so(folder, opkit_comm
         (f'references("*", of="{BUNDLES}", protect=True)', 'protect=True can\'t be combined with "*"'),
         (f'references("*", of="{BUNDLES}", namespace_selectors=True)', "namespace_selectors=True can't be combined"),
         (f'references(opkit.watch("*", label_selector="a=b"), of="{BUNDLES}")', "can't have a selector"),
+        (f'references("*", of="{BUNDLES}", cross_namespace="no")', "cross_namespace"),
         ('references("*", of="secrets")', "can't continue a chain"),
         ('references("secrets", of="*")', "the wildcard '*' is not supported"),
         (f'secondary("*", of="{BUNDLES}")', "Only owns= and @opkit.references"),

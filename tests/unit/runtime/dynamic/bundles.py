@@ -54,8 +54,8 @@ def installer(registry, owns="*", **options):
     return named(registry)
 
 
-def follower(registry, resource="*"):
-    @opkit.references(resource, of=BUNDLES, registry=registry)
+def follower(registry, resource="*", **options):
+    @opkit.references(resource, of=BUNDLES, registry=registry, **options)
     def targets(spec):
         return spec.get("targetRef")
 

@@ -94,9 +94,9 @@ def test_only_the_current_target_triggers_a_run(registry, event_injector):
 
 
 @pytest.mark.parametrize(
-    ("body", "namespace"), [(PRIORITY, None), (PRIORITY, "other"), (child("Secret", "key", namespace="other"), "other")]
+    ("body", "namespace"), [(PRIORITY, None), (PRIORITY, "other"), (SECRET, "default"), (SECRET, "")]
 )
-def test_a_target_can_be_cluster_scoped_or_in_another_namespace(registry, event_injector, body, namespace):
+def test_a_target_is_cluster_scoped_or_in_the_objects_namespace(registry, event_injector, body, namespace):
     op = event_injector(follower(registry))
     op.add("namespaces", "other")
     op.add(*SHOP, spec={"targetRef": {**target(body), "namespace": namespace}})
@@ -120,8 +120,10 @@ class TargetRef:
         {"a": target(CONFIG)}.values(),
         {"group": "", "kind": "ConfigMap", "name": "settings"},
         {"apiGroup": "", "kind": "ConfigMap", "name": "settings"},
+        {"apiGroup": None, "kind": "ConfigMap", "name": "settings"},
+        {"kind": "ConfigMap", "name": "settings"},
     ],
-    ids=["model", "list", "iterable", "group", "apiGroup"],
+    ids=["model", "list", "iterable", "group", "apiGroup", "null apiGroup", "no group"],
 )
 def test_ordinary_forms_of_a_reference_work(registry, event_injector, result):
     opkit.references("*", of=BUNDLES, registry=registry)(lambda spec: result)
@@ -143,9 +145,10 @@ def test_ordinary_forms_of_a_reference_work(registry, event_injector, result):
     [
         ("settings", "must return references with apiVersion, kind and name"),
         (opkit.select({"app": "shop"}), "supports no selectors"),
-        ({"kind": "ConfigMap", "name": "settings"}, "needs an apiVersion and a kind"),
+        ({"apiVersion": "v1", "name": "settings"}, "needs a kind"),
+        ({"apiGroup": 0, "kind": "ConfigMap", "name": "settings"}, "the apiGroup of a reference must be a string"),
         ({"apiVersion": "v1", "kind": "Pod", "selector": {}}, "has no name"),
-        ({**target(CONFIG), "name": 3}, "must be strings"),
+        ({**target(CONFIG), "name": 3}, "the name of a reference must be a string"),
         ({**target(CONFIG), "apiVersion": "../v1"}, "not a valid API group"),
         ([{**target(CONFIG), "kind": f"Kind{number}"} for number in range(101)], "at most 100 kinds"),
     ],

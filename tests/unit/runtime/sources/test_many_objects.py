@@ -16,10 +16,17 @@ def config_map(name):
     return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "labels": {"for": "a"}}}
 
 
+def references_in_many_namespaces(spec):
+    local = [{"kind": "ConfigMap", "name": name} for name in spec["names"]]
+    return local, [{"kind": "ConfigMap", "name": f"also-{name}", "namespace": name} for name in spec["names"]]
+
+
 def declare_relation(registry, relation):
     """Relate the App `a` to the ConfigMaps in `spec.names`. With "owned", its controller does that."""
     if relation == "named":
         opkit.references("configmaps", of=APPS, registry=registry)(lambda spec: spec["names"])
+    elif relation == "any kind":
+        opkit.references("*", of=APPS, cross_namespace=True, registry=registry)(references_in_many_namespaces)
     elif relation == "selected":
         opkit.references("configmaps", of=APPS, registry=registry)(lambda: opkit.select("for=a"))
     elif relation == "mapped":
@@ -29,7 +36,7 @@ def declare_relation(registry, relation):
         opkit.references("configmaps", of=PROVIDERS, registry=registry)(lambda name: name)
 
 
-@pytest.mark.parametrize("relation", ["named", "selected", "mapped", "chained", "owned"])
+@pytest.mark.parametrize("relation", ["any kind", "named", "selected", "mapped", "chained", "owned"])
 @pytest.mark.full(keep=3)
 def test_a_read_by_name_costs_the_same_among_many(start, registry, relation):
     declare_relation(registry, relation)
@@ -56,6 +63,28 @@ def test_a_read_by_name_costs_the_same_among_many(start, registry, relation):
         op.advance(5)
     assert costs[3][0] == costs[30][0] == ["c1", "c2", None, None]
     assert costs[30][1] <= 1.25 * costs[3][1]  # a result may have to be deserialized
+
+
+@pytest.mark.rule("13.38")
+@pytest.mark.parametrize("kind", ["configmaps", "secrets"], ids=["referred to", "not referred to"])
+def test_concurrent_runs_read_references_of_any_kind_in_linear_time(event_injector, registry, kind):
+    declare_relation(registry, "any kind")
+
+    @opkit.reconcile(APPS, registry=registry)
+    async def reconcile(spec, secondary):
+        for name in spec["names"]:
+            secondary(kind, name)
+            await asyncio.sleep(0)
+
+    op = event_injector(registry)
+
+    def add_two(count):
+        for name in "ab":
+            op.add("apps", f"{name}{count}", spec={"names": [f"c{number}" for number in range(count)]})
+        op.settle()
+
+    add_two(1)
+    assert count_calls(lambda: add_two(100))[1] <= 10 * count_calls(lambda: add_two(10))[1]
 
 
 @pytest.mark.parametrize("by_handler", [False, True])
