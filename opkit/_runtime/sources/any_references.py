@@ -15,7 +15,7 @@ from opkit._runtime.sources.label_index import LabelIndex
 from opkit._runtime.sources.references import ReferenceIndex
 from opkit._runtime.sources.secondary import Name
 from opkit._runtime.sources.targets import ObjectTarget, Target
-from opkit.errors import PermanentError
+from opkit.errors import InvalidType, InvalidValue, PermanentError
 
 # A kind's scope is unknown until it is discovered, so each reference is also indexed under this namespace.
 _CLUSTER_SCOPED = ""
@@ -146,7 +146,7 @@ def _targets_in(result: Any, primary: Raw, declared: Reference) -> Iterator[Obje
         kind = _kind_of(reference)
         kinds.add(kind)
         if len(kinds) > MAX_KINDS:
-            raise ValueError(f"an object can refer to at most {MAX_KINDS} kinds; divide them among several objects")
+            raise InvalidValue(f"an object can refer to at most {MAX_KINDS} kinds; divide them among several objects")
         namespace = reference.get("namespace") or own
         is_refused = bool(own) and namespace != own and not declared.cross_namespace
         yield ObjectTarget(kind, namespace, reference["name"], is_refused)
@@ -158,24 +158,22 @@ def _references_in(result: Any) -> Iterator[Mapping[str, Any]]:
     if isinstance(found := as_json(result), Mapping):
         for key in _FIELDS:
             if not isinstance(found.get(key), str | None):
-                raise TypeError(f"the {key} of a reference must be a string")
+                raise InvalidType(f"the {key} of a reference must be a string")
         if found.get("name"):
             yield found
         elif found and "name" not in found:
-            raise TypeError('a reference has no name; "*" supports no selectors')
+            raise InvalidType('a reference has no name; "*" supports no selectors')
     elif isinstance(found, Iterable) and not isinstance(found, str | bytes):
         for item in found:
             yield from _references_in(item)
     elif found is not None:
-        raise TypeError(
-            f'with "*", the function must return references with apiVersion, kind and name, not {safe_repr(result)}'
-        )
+        raise InvalidType('with "*", the function must return references with apiVersion, kind and name')
 
 
 def _kind_of(reference: Mapping[str, Any]) -> ResourceSelector:
     """Return the kind of an object reference. Some have `apiGroup` or `group`, or nothing for the core group."""
     if not (kind := reference.get("kind")):
-        raise TypeError(f"the reference to {safe_repr(reference['name'])} needs a kind")
+        raise InvalidType(f"the reference to {safe_repr(reference['name'])} needs a kind")
     if api_version := reference.get("apiVersion"):
         group, _, version = api_version.rpartition("/")
     else:

@@ -6,8 +6,8 @@ from typing import Any, NamedTuple
 from opkit._core.api.body import Raw, metadata
 from opkit._core.api.children import is_kept, labeled_owner_of
 from opkit._core.api.resource import TrackedResource
-from opkit._core.safe_text import safe_repr
 from opkit._runtime.children.marks import owner_in_origin
+from opkit.errors import InvalidType
 
 Name = tuple[str | None, str]
 """A namespace and a name."""
@@ -67,14 +67,16 @@ def named(result: Any, namespace: str | None, *, namespaced: bool) -> Iterator[N
         return
     if isinstance(result, str):
         if result and namespaced and namespace is None:
-            raise TypeError(f"for a cluster-scoped object, the function must return (namespace, name), not {result!r}")
+            raise InvalidType("for a cluster-scoped object, the function must return (namespace, name), not a name")
         yield (namespace if namespaced else None, result)
     elif isinstance(result, tuple) and len(result) == 2 and isinstance(result[1], str):
         if result[0] is not None and not isinstance(result[0], str):
-            raise TypeError(f"expected a pair of namespace and name, not {safe_repr(result)}")
+            raise InvalidType(f"expected a pair of namespace and name, but the first is a {type(result[0]).__name__}")
         yield ((result[0] or namespace) if namespaced else None, result[1])
     elif isinstance(result, Iterable) and not isinstance(result, (bytes, dict)):
         for item in result:
             yield from named(item, namespace, namespaced=namespaced)
     else:
-        raise TypeError(f"the function must return names, or pairs of namespace and name, not {safe_repr(result)}")
+        raise InvalidType(
+            f"the function must return names, or pairs of namespace and name, not a {type(result).__name__}"
+        )

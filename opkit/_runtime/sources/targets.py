@@ -7,10 +7,10 @@ from typing import Any
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.api.select import Select
 from opkit._core.api.selector import is_selector_model
-from opkit._core.safe_text import safe_repr
 from opkit._registry.plan.parts import Reference
 from opkit._runtime.sources.label_index import LabelQuery
 from opkit._runtime.sources.secondary import Name, named
+from opkit.errors import InvalidType
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -46,9 +46,9 @@ def targets_in(result: Any, namespace: str | None, declared: Reference, referenc
                 None if result.namespace_selector is None else LabelQuery(result.namespace_selector),
             )
     elif is_selector_model(result) or isinstance(result, dict):
-        raise TypeError(
-            "the function must return names, or pairs of namespace and name, not "
-            f"{safe_repr(result)}; wrap a label selector in opkit.select()"
+        raise InvalidType(
+            "the function must return names, or pairs of namespace and name, not a "
+            f"{type(result).__name__}; wrap a label selector in opkit.select()"
         )
     elif _has_several(result):
         for item in result:
@@ -73,17 +73,17 @@ def _has_several(result: Any) -> bool:
 
 def _check(select: Select, namespace: str | None, declared: Reference, referenced: Resource) -> None:
     if declared.protect:
-        raise TypeError(
+        raise InvalidType(
             "protect=True can't be combined with opkit.select(), because only named objects can be protected; return "
             "the selector from a function without protect="
         )
     if select.namespace_selector is not None:
         if not referenced.namespaced:
-            raise TypeError(
+            raise InvalidType(
                 f"{referenced.kind_name} are cluster-scoped; remove namespace_selector= from opkit.select()"
             )
         if not declared.namespace_selectors:
-            raise TypeError(
+            raise InvalidType(
                 "opkit.select(namespace_selector=...) needs a watch of Namespaces; add namespace_selectors=True to "
                 "@opkit.references, and generate the RBAC rules again"
             )
@@ -92,6 +92,6 @@ def _check(select: Select, namespace: str | None, declared: Reference, reference
         and referenced.namespaced
         and not (namespace or select.namespace or select.all_namespaces)
     ):
-        raise TypeError(
+        raise InvalidType(
             "for a cluster-scoped object, opkit.select() needs namespace=, namespace_selector= or all_namespaces=True"
         )
