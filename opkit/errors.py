@@ -379,7 +379,8 @@ class Invalid(ApiError):
     """
     Report HTTP 422: the object failed the server's validation.
 
-    `cluster` also raises it for a manifest or patch that the server can't parse. `status` may then be 400.
+    `cluster` also raises it for a manifest or patch that the server can't parse. `status` may then be 400. A manifest
+    with a `None` value in `matchLabels` gets it without a request.
 
     ```python
     assert isinstance(opkit.ApiError.of(422), opkit.Invalid)

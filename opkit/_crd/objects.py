@@ -12,7 +12,7 @@ import typing
 from collections.abc import Mapping
 from typing import Any, ClassVar, Protocol
 
-from opkit._core.api.body import LEAVES, Body, Meta, Raw, clone, reference, without_nulls
+from opkit._core.api.body import LEAVES, Body, Meta, Raw, clone, reference
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.api.secret_errors import SecretText
 from opkit._core.api.watch import MetadataBody
@@ -346,7 +346,15 @@ def as_json(value: Any, nulls: bool = False) -> Any:
     if is_secret:
         return models.reveal_secret(value)
     found = models.written(type(value), value)
-    return found if nulls else as_stored(value, without_nulls(found))
+    return found if nulls else as_stored(value, _without_unset(found))
+
+
+def _without_unset(dump: Any) -> Any:
+    """Return a model's JSON without null fields. A null label stays in a selector, so that `cluster` can refuse it."""
+    if isinstance(dump, dict):
+        fields = ((key, item) for key, item in dump.items() if item is not None)
+        return {key: item if key == "matchLabels" else _without_unset(item) for key, item in fields}
+    return [_without_unset(item) for item in dump] if isinstance(dump, list) else dump
 
 
 def _library_json(value: Any) -> Any:

@@ -2,7 +2,7 @@
 
 import base64
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 from opkit._core.api.body import Raw, metadata, reference
@@ -18,10 +18,21 @@ from opkit._core.api.watch import MetadataBody
 from opkit._crd.library_objects import is_library_object
 from opkit._crd.objects import Object, as_json, body_of, is_built, is_foreign
 from opkit._runtime.children.marks import RELEASED, RETAINED, is_cross_namespace
-from opkit._runtime.writer.unset_fields import omit_all
-from opkit.errors import InvalidType, InvalidValue
+from opkit._runtime.writer.unset_fields import may_have_null, omit_all
+from opkit.errors import Invalid, InvalidType, InvalidValue
 
 _WRAPPERS = {CreateOnly: "create_only", Recreated: "recreate", Retained: "retain"}
+
+# A workload's Pod template omits the same label, so that its own selector still matches its Pods.
+_OWN_SELECTORS = {
+    ("apps/v1", "DaemonSet"): ".spec.selector",
+    ("apps/v1", "Deployment"): ".spec.selector",
+    ("apps/v1", "ReplicaSet"): ".spec.selector",
+    ("apps/v1", "StatefulSet"): ".spec.selector",
+    ("batch/v1", "Job"): ".spec.selector",
+    ("batch/v1", "CronJob"): ".spec.jobTemplate.spec.selector",
+    ("batch/v1beta1", "CronJob"): ".spec.jobTemplate.spec.selector",
+}
 
 
 def manifest_of(body: Any, verb: str, *, overwrites: bool = True) -> Raw:
@@ -96,6 +107,29 @@ def _check_target(manifest: Raw, verb: str) -> None:
             hint = ", or use cluster.create() for generateName" if verb != "create" and "generateName" in meta else ""
             raise InvalidValue(f"cluster.{verb}(): the {manifest['kind']} has no name; set metadata.name{hint}")
         checked_name(meta["name"], "name")
+
+
+def check_selectors(manifest: Raw, verb: str) -> None:
+    """Raise `Invalid` for a `None` value in `matchLabels`, because omitting it would widen the selector (rule 7.24)."""
+    if not may_have_null(manifest):
+        return
+    own_selector = _OWN_SELECTORS.get((str(manifest.get("apiVersion")), str(manifest.get("kind"))))
+    for selector, label in _missing_labels(manifest, ""):
+        if selector != own_selector:
+            field = f"{selector}.matchLabels.{label}".removeprefix(".")
+            raise Invalid(
+                f"cluster.{verb}(): {manifest.get('kind')} {reference(manifest)} has None in {field}, and without "
+                "that label the selector would match more objects; give the label a value, or remove its key"
+            )
+
+
+def _missing_labels(value: Raw | list[Any], path: str) -> Iterator[tuple[str, str]]:
+    """Yield the path of the selector, and the label's key, for each `None` value in a `matchLabels`."""
+    for key, part in value.items() if isinstance(value, dict) else enumerate(value):
+        if key == "matchLabels" and isinstance(part, dict):
+            yield from ((path, label) for label in part if part[label] is None)
+        elif isinstance(part, dict | list) and key != "openAPIV3Schema":  # a schema only describes such a field
+            yield from _missing_labels(part, f"{path}.{key}" if isinstance(value, dict) else f"{path}[{key}]")
 
 
 def _remove_sync_marks(meta: Raw) -> None:

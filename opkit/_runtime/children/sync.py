@@ -31,7 +31,7 @@ from opkit._runtime.children.executor import Executor
 from opkit._runtime.children.failures import Failures
 from opkit._runtime.children.listed import Listed, pack, retained_names, unpack
 from opkit._runtime.children.manifest_changes import with_digest
-from opkit._runtime.children.manifests import add_owner, manifest_of, owner_reference
+from opkit._runtime.children.manifests import add_owner, check_selectors, manifest_of, owner_reference
 from opkit._runtime.children.marks import Marks, Relation, is_cross_namespace
 from opkit._runtime.children.ownership import Ownership, has_same_marks
 from opkit._runtime.children.parent import Parent
@@ -130,6 +130,8 @@ class ChildSync:
         children: list[_Child] = []
         try:
             layout = [unpack(body, self._manifests) for body in bodies]
+            for listed in self._manifests:
+                check_selectors(listed.manifest, "sync")
             if self._kinds is not None:
                 await self._kinds.watch_all(listed.manifest for listed in self._manifests)
             for listed in self._manifests:

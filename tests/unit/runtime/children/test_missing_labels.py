@@ -1,0 +1,107 @@
+"""Test that a `None` value in `matchLabels` is refused, except in a workload's own selector."""
+
+import json
+import re
+
+import pydantic
+import pytest
+from kubernetes import client as k8s
+
+import opkit
+from opkit._runtime.children.manifests import check_selectors
+from tests.support.drift_cases import manifest
+
+pytestmark = pytest.mark.rule("7.24")
+
+POLICIES = "networkpolicies.networking.k8s.io"
+APP = ("apps", "a")
+MISSING = {"matchLabels": {"app": "web", "team": None}}
+
+
+class Selector(pydantic.BaseModel):
+    matchLabels: dict[str, str | None] | None = None
+
+
+class PolicySpec(pydantic.BaseModel):
+    podSelector: Selector
+
+
+@opkit.resource("networking.k8s.io", "v1", "networkpolicies", crd=False, registry=opkit.Registry())
+class NetworkPolicy(opkit.Object):
+    spec: PolicySpec
+
+
+def policy(selector):
+    return manifest("networking.k8s.io/v1", "NetworkPolicy", spec={"podSelector": selector})
+
+
+def client_model():
+    selector = k8s.V1LabelSelector(match_labels={"app": "web"})
+    selector.match_labels["team"] = None
+    return k8s.V1NetworkPolicy(
+        metadata=k8s.V1ObjectMeta(name="web"), spec=k8s.V1NetworkPolicySpec(pod_selector=selector)
+    )
+
+
+FORMS = {
+    "dict": lambda: policy(MISSING),
+    "model": lambda: policy(Selector(**MISSING)),
+    "typed object": lambda: NetworkPolicy(metadata={"name": "web"}, spec=PolicySpec(podSelector=MISSING)),
+    "typed object from a dict": lambda: NetworkPolicy(metadata={"name": "web"}, spec={"podSelector": MISSING}),
+    "client model": client_model,
+    "loaded": lambda: opkit.load_manifests(json.dumps(policy(MISSING)))[0],
+    "list": lambda: {"apiVersion": "v1", "kind": "List", "items": [policy(MISSING)]},
+}
+VERBS = {
+    "sync": lambda cluster, child: cluster.sync([manifest("v1", "ConfigMap"), child]),
+    "create_only": lambda cluster, child: cluster.sync([opkit.create_only(child)]),
+    "recreate": lambda cluster, child: cluster.sync([opkit.recreate(child)]),
+    "apply": lambda cluster, child: cluster.apply(child),
+    "create": lambda cluster, child: cluster.create(child),
+    "replace": lambda cluster, child: cluster.replace(child),
+}
+
+
+@pytest.mark.parametrize(
+    ("verb", "form"), [*((verb, "dict") for verb in VERBS), *(("sync", form) for form in FORMS if form != "dict")]
+)
+def test_nothing_is_written_or_pruned(registry, event_injector, verb, form):
+    @opkit.reconcile("apps.v1.example.com", owns=[POLICIES, "configmaps", "secrets"], registry=registry)
+    def reconcile(spec, cluster):
+        if spec.get("has_team"):
+            # Without the label, the stored child is unchanged, so its apply would be skipped.
+            cluster.sync([policy({"matchLabels": {"app": "web"}}), manifest("v1", "Secret")])
+        else:
+            VERBS[verb](cluster, FORMS[form]())
+
+    op = event_injector(registry)
+    op.add(*APP, spec={"has_team": True})
+    op.settle()
+    writes = len(op.writes())
+    op.modify(APP, {"spec": {"has_team": False}})
+    op.drain()
+    error = op.calls()[-1].error
+    assert isinstance(error, opkit.Invalid)
+    assert "NetworkPolicy web has None in spec.podSelector.matchLabels.team" in str(error)
+    assert len(op.writes()) == writes
+
+
+@pytest.mark.parametrize(
+    ("api_version", "kind", "spec", "path"),
+    [
+        ("apps/v1", "Deployment", {"selector": MISSING}, None),
+        ("batch/v1", "CronJob", {"jobTemplate": {"spec": {"selector": MISSING}}}, None),
+        ("example.com/v1", "Gear", {"selector": {"matchLabels": None}}, None),
+        ("apiextensions.k8s.io/v1", "CustomResourceDefinition", {"openAPIV3Schema": {"properties": MISSING}}, None),
+        ("example.com/v1", "Deployment", {"selector": MISSING}, "spec.selector"),
+        ("policy/v1", "PodDisruptionBudget", {"selector": MISSING}, "spec.selector"),
+        ("apps/v1", "StatefulSet", {"selector": MISSING, "terms": [{}, {"selector": MISSING}]}, "terms[1].selector"),
+    ],
+)
+def test_only_a_workloads_own_selector_may_lack_a_label(api_version, kind, spec, path):
+    body = manifest(api_version, kind, spec=spec)
+    if path is None:
+        check_selectors(body, "apply")
+    else:
+        with pytest.raises(opkit.Invalid, match=re.escape(f"{path}.matchLabels.team")):
+            check_selectors(body, "apply")
