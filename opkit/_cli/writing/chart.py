@@ -14,7 +14,7 @@ from opkit._generate.helm.chart import CRDS, Chart, read_crd
 from opkit._generate.image.image_notes import missing_extra_notes
 from opkit._generate.manifests import folder, network_policy, user_roles, webhook_changes, webhooks
 from opkit._generate.manifests.manifests import KUSTOMIZATION
-from opkit._generate.upgrades import old_installation, option_changes, retention
+from opkit._generate.upgrades import old_installation, option_changes, retention, widened_scope
 
 
 def chart_directory(out: str | None) -> Path:
@@ -32,6 +32,7 @@ def write_chart(generation: Generation, target: Path, options: WriteOptions) -> 
     manifests = generation.manifests()
     write_lines(missing_extra_notes(generation.plan, generation.source, generation.installation))
     chart = Chart(target, generation.plan, generation.installation, generation.kinds, generation.rules_of)
+    widened_scope.check_options(target, chart.previous_defaults, chart.defaults)
     if not options.check:
         _refuse(chart.users_files(edited=False), "opkit did not generate {}; move your files, or choose another --out")
     if not (options.check or options.force):

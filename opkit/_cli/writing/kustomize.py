@@ -17,9 +17,17 @@ from opkit._generate.image.image import Image
 from opkit._generate.image.image_notes import missing_extra_notes
 from opkit._generate.image.opkit_source import OpkitSource
 from opkit._generate.manifests import folder, network_policy, replica_notes, user_roles, webhook_changes
-from opkit._generate.manifests.manifests import DEFINITIONS, DISRUPTION_BUDGET, KUSTOMIZATION, Manifests, Part, file_of
+from opkit._generate.manifests.manifests import (
+    DEFINITIONS,
+    DISRUPTION_BUDGET,
+    KUSTOMIZATION,
+    RBAC,
+    Manifests,
+    Part,
+    file_of,
+)
 from opkit._generate.manifests.serialization import as_json, as_yaml
-from opkit._generate.upgrades import access_changes, old_installation, option_changes, retention
+from opkit._generate.upgrades import access_changes, old_installation, option_changes, retention, widened_scope
 
 
 def print_manifests(generation: Generation, form: str) -> None:
@@ -48,7 +56,11 @@ def write_manifests(generation: Generation, target: Path, options: WriteOptions,
     if is_generated(target):
         raise click.UsageError(f"{target} has a Helm chart; run `opkit generate helm`, or choose another --out")
     manifests = generation.manifests()
-    part = generation.part
+    part, installation = generation.part, generation.installation
+    if part.includes(Part.OPERATOR, Part.RBAC):
+        widened_scope.check_options(target, option_changes.read_installation(target, installation), installation)
+    if part.includes(Part.RBAC):
+        widened_scope.check_roles(target / RBAC, installation, generation.rules_of)
     write_lines(_webhook_changes(generation, manifests, target))
     undefined = [str(kind) for kind in manifests.undefined]
     included = retention.included_in(target, undefined)

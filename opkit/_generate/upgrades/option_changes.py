@@ -44,8 +44,6 @@ def _value_in(arguments: list[str], option: Option) -> object:
 def dropped(before: Installation, after: Installation) -> Iterator[str]:
     """Yield a line for each option that the previous installation had, and that is missing now."""
     changes = {}
-    if before.served and not after.served:
-        changes[f"--watch-namespace {','.join(before.served)}"] = "watches all namespaces, with a ClusterRole"
     if before.is_elected and not before.is_election_default and after.is_election_default:
         changes[f"--leader-election {before.election.word}"] = "has one replica, which stops before an update"
     if not after.is_namespace_named and before.namespace != after.namespace:

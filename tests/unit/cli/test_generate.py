@@ -513,6 +513,9 @@ def test_an_option_that_a_regeneration_omits_is_named(generate, folder, omitted,
             text = text.replace(current, stored)
         (folder / "config/operator.yaml").write_text(text)
     result = generate(*words.replace(omitted, "").split())
+    if omitted.startswith("--watch-namespace"):
+        assert result.exit_code == 1 and f"was generated with {omitted}," in result.stderr
+        return
     assert result.exit_code == 0 and result.stderr.count("as before") == 1
     assert f"generate again with {omitted}, as before" in result.stderr
 

@@ -224,7 +224,7 @@ def test_handlers_in_a_directory_called_helm_need_a_path(opkit_command, write):
     assert "wrote chart/Chart.yaml" in opkit_command("generate", "helm", "helm", "--out", "chart").stdout
 
 
-@pytest.mark.parametrize("omitted", ["--watch-namespace a,b", "--leader-election sharded", "--image a@sha256:0a"])
+@pytest.mark.parametrize("omitted", ["--leader-election sharded", "--image a@sha256:0a"])
 @pytest.mark.full(keep=1)
 def test_an_option_that_a_regeneration_omits_is_named(generate, omitted):
     words = "--watch-namespace a,b --leader-election sharded --image a@sha256:0a"
