@@ -365,7 +365,7 @@ ALL = (
         "opkit_stream_silence_seconds",
         "gauge",
         "Time since the quietest watch of the resource last received anything from the API server. With "
-        "the default settings, it stays within 75 s on a healthy watch.",
+        "the default settings, it stays within 75 s on a healthy watch. The watches of dynamic kinds don't count.",
         ("resource",),
     ),
     Family("opkit_streams_failing", "gauge", "Number of watches that are currently failing.", ("resource",)),

@@ -196,8 +196,8 @@ def _watches(operator: Operator) -> Iterator[_Reading]:
         by_resource[stream.scope.resource.kind_name].append(stream)
     for name, stats in operator._internals.counters.resources.items():
         streams = by_resource[name]
-        # Report 0 if there is no watch, as after the CRD was deleted.
-        silence = max((operator.clock.now() - stream.last_sign for stream in streams), default=0.0)
+        # Any object can name a dynamic kind, and must not page anyone. Without a watch, as without the CRD, report 0.
+        silence = max((operator.clock.now() - one.last_sign for one in streams if not one.is_dynamic), default=0.0)
         yield "opkit_stream_silence_seconds", (name,), silence
         # The count of failures is reset only when a healthy watch ends.
         down = [one for one in streams if one.failures and (one.pausing or one.problem is not None)]

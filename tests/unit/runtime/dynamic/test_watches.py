@@ -67,6 +67,39 @@ def test_a_forbidden_kind_fails_only_its_own_object(registry, event_injector, ne
     assert not op.exists(BAD)
 
 
+@pytest.mark.parametrize("status", [403, 503])
+@pytest.mark.parametrize("has_synced", [False, True])
+def test_a_failing_kind_fires_no_critical_alert(registry, event_injector, needing, status, has_synced):
+    op = event_injector(registry)
+    op.add(*BAD, spec=needing(SECRET))
+    if has_synced:
+        op.settle()
+    for verb in ("list", "watch"):
+        op.fail(verb, "secrets").times(1_000_000, status=status)
+    if has_synced:
+        op.watch("secrets").disconnect()
+    op.advance(900)
+    assert op.metric("opkit_streams_failing", resource="secrets") == 1
+    assert op.metric("opkit_stream_silence_seconds", resource="secrets") == 0
+    assert op.metric("workqueue_depth") == 0
+    assert is_ready(op) and not op._process.operator.dead()
+
+
+def test_a_named_watch_of_a_dynamic_kind_still_counts_as_silent(registry, event_injector, needing):
+    @opkit.reconcile("secrets", registry=registry)
+    async def secrets(): ...
+
+    op = event_injector(registry)
+    op.add(*BAD, spec=needing(SECRET))
+    op.settle()
+    for verb in ("list", "watch"):
+        op.fail(verb, "secrets").times(1_000_000, status=403)
+    op.watch("secrets").disconnect()
+    op.advance(900)
+    assert op.metric("opkit_streams_failing", resource="secrets") == 2
+    assert op.metric("opkit_stream_silence_seconds", resource="secrets") > 180
+
+
 def test_a_worker_writes_no_kind_that_it_cant_list(registry, start):
     op = start(installer(registry))
     op.fail("list", "secrets").times(1_000_000, status=403)
