@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import functools
 import itertools
+import math
 import os
 import threading
 import urllib.parse
@@ -196,8 +197,9 @@ class Connection:
         Send one request; return the response, which the caller must close. Raises `ApiError`.
 
         A 401 is retried with new credentials. A temporary failure is retried after each of the `backoffs`, unless that
-        could apply a write twice. `total` limits the whole response and `read_timeout` each wait for data, in seconds;
-        0 means no limit. With `is_list`, the default total timeout is longer, as long as data keeps arriving.
+        could apply a write twice, or an equally slow attempt would exceed the timeout, counting the earlier ones.
+        `total` limits the whole response and `read_timeout` each wait for data, in seconds; 0 means no limit. With
+        `is_list`, the default total timeout is longer, as long as data keeps arriving.
         `takes_turns` waits for a turn to connect. Watches and their lists do, because each namespace has its own.
         """
         target = f"{path}?{_encode_query(tuple(params.items()))}" if params else path
@@ -206,13 +208,14 @@ class Connection:
         if total is None:
             total, read_timeout = self._timeouts.total_and_read(read_timeout, is_list=is_list)
         pauses = iter(self._retries if backoffs is None else backoffs)
+        time_left = min(total or math.inf, read_timeout or math.inf)
         logins = 0
         unconfirmed: ApiError | None = None
         attempts = itertools.count()
         while True:
             if self._is_stale():
                 await self._refresh_credentials()
-            used = self._used
+            used, started = self._used, self._loop.time()
             try:
                 response = await self._send(method, target, body, headers, total, read_timeout, attempts, takes_turns)
             except ApiError as error:
@@ -220,7 +223,9 @@ class Connection:
                 if error.status == 401 and logins < _MAX_LOGINS_PER_REQUEST and await self._reload_after_401(used):
                     logins += 1
                     continue
-                pause = next(pauses, None) if _may_retry(error, method, payload) else None
+                took = self._loop.time() - started
+                time_left -= took
+                pause = next(pauses, None) if took < time_left and _may_retry(error, method, payload) else None
                 if pause is None:
                     self._on_failure(error, path)
                 failure = with_rbac_hint(error, method, path, params=params, media_type=media_type, payload=payload)

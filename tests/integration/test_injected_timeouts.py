@@ -29,12 +29,18 @@ def delete(api: kubernetes.client.ApiClient):
     kubernetes.client.CoreV1Api(api).delete_namespaced_secret("lost", "default")
 
 
+def read(api: kubernetes.client.ApiClient):
+    kubernetes.client.CoreV1Api(api).read_namespaced_secret("lost", "default")  # a retry would end in MaxRetryError
+
+
 async def delete_async(api: kubernetes_asyncio.client.ApiClient):
     await kubernetes_asyncio.client.CoreV1Api(api).delete_namespaced_secret("lost", "default")
 
 
 @pytest.mark.rule("6.11")
-@pytest.mark.parametrize(("handler", "error"), [(delete, "ReadTimeoutError"), (delete_async, "TimeoutError")])
+@pytest.mark.parametrize(
+    ("handler", "error"), [(delete, "ReadTimeoutError"), (read, "ReadTimeoutError"), (delete_async, "TimeoutError")]
+)
 def test_a_request_without_a_response_fails_the_run(handler, error):
     registry = opkit.Registry()
     options = {"field_selector": "metadata.name=default", "retry": opkit.Retry(attempts=1)}

@@ -6,6 +6,7 @@ from typing import Any
 import urllib3
 from kubernetes import client
 from urllib3 import Retry
+from urllib3.exceptions import ReadTimeoutError
 
 from opkit._client.auth.connection_info import ConnectionInfo
 from opkit._client.injected import pools
@@ -77,7 +78,7 @@ def new_client(credentials: ClientCredentials, on_write: OnWrite) -> Any:
 
 
 def _retries() -> Any:
-    """Return urllib3's default retry policy, except that a write with an unknown outcome is not sent again."""
+    """Return urllib3's default retry policy, but resend no timed-out request and no write with an unknown outcome."""
     # A second DELETE can remove a replacement, and a second PUT conflicts with the first.
     writes = {"DELETE", "PUT"}
 
@@ -85,6 +86,11 @@ def _retries() -> Any:
         def is_retry(self, method: str, status_code: int, has_retry_after: bool = False) -> bool:
             is_throttled = method in writes and status_code == 429
             return super().is_retry("GET" if is_throttled else method, status_code, has_retry_after)
+
+        def increment(self, *arguments: Any, **options: Any) -> Any:
+            if isinstance(error := options.get("error"), ReadTimeoutError):
+                raise error
+            return super().increment(*arguments, **options)
 
     return Policy(Retry.DEFAULT.total, allowed_methods=Retry.DEFAULT_ALLOWED_METHODS - writes)
 

@@ -1,9 +1,10 @@
-"""Test that no write is sent twice if its first attempt may have been applied."""
+"""Test that no write is sent twice if its first attempt may have been applied, nor any request that hangs."""
 
 import asyncio
 import contextlib
 
 import aiohttp.web
+import kopf
 import pytest
 
 from opkit._core.api.resource import Resource
@@ -54,3 +55,48 @@ def test_only_safe_writes_are_retried(write, failure, own_session):
             return len(server.asked)
 
     assert asyncio.run(main()) == 1 + is_retried
+
+
+READS = {"get": lambda cluster: cluster.get(NODES, "a"), "list": lambda cluster: cluster.list(NODES)}
+
+
+async def hang(request):
+    await asyncio.Event().wait()
+
+
+@pytest.mark.rule("7.14")
+@pytest.mark.parametrize("verb", READS | SAFE)
+def test_a_request_that_has_timed_out_is_not_sent_again(verb):
+    settings = kopf.OperatorSettings()
+    settings.networking.request_timeout = 0.2
+
+    async def main():
+        async with ScriptedServer() as server:
+            server.on("GET", "/api/v1/nodes", hang)
+            for method in ("GET", "PATCH", "DELETE"):
+                server.on(method, "/api/v1/nodes/a", hang)
+            attempts = []
+            cluster = await server.cluster(settings=settings, on_attempt=lambda *attempt: attempts.append(attempt))
+            with pytest.raises(ApiError, match="timed out"):
+                await (READS | SAFE)[verb](cluster)
+            return len(attempts)
+
+    assert asyncio.run(main()) == 1
+
+
+@pytest.mark.rule("7.14")
+@pytest.mark.parametrize("verb", READS)
+@pytest.mark.parametrize("status", [0, 504])
+@pytest.mark.parametrize(("seconds", "attempts"), [(1, 4), (30, 2), (60, 1)])
+def test_the_attempts_of_a_request_share_its_timeout(verb, status, seconds, attempts, mocker):
+    async def main():
+        async with ScriptedServer() as server:
+            cluster = await server.cluster(retries=(0, 0, 0))
+            loop = mocker.patch.object(cluster, "_loop")
+            send = mocker.patch.object(cluster, "_send", side_effect=ApiError.of(status))
+            loop.time = lambda: seconds * send.call_count
+            with pytest.raises(ApiError):
+                await READS[verb](cluster)
+            return send.call_count
+
+    assert asyncio.run(main()) == attempts
