@@ -105,3 +105,16 @@ def test_only_a_workloads_own_selector_may_lack_a_label(api_version, kind, spec,
     else:
         with pytest.raises(opkit.Invalid, match=re.escape(f"{path}.matchLabels.team")):
             check_selectors(body, "apply")
+
+
+def test_a_typed_object_as_a_patch_removes_no_label(registry, event_injector):
+    @opkit.reconcile("apps.v1.example.com", registry=registry)
+    def reconcile(cluster):
+        cluster.patch(POLICIES, "web", None, FORMS["typed object"]())
+
+    op = event_injector(registry)
+    stored = op.add(policy({"matchLabels": {"app": "web", "team": "shop"}}))
+    op.add("apps", "a")
+    op.drain()
+    assert isinstance(op.calls()[0].error, opkit.Invalid)
+    assert op.get(stored).spec["podSelector"]["matchLabels"]["team"] == "shop"
