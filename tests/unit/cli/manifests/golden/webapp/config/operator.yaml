@@ -100,7 +100,6 @@ spec:
           capabilities:
             drop:
             - ALL
-        terminationMessagePolicy: FallbackToLogsOnError
         volumeMounts:
         - name: tmp
           mountPath: /tmp

@@ -105,7 +105,6 @@ spec:
           capabilities:
             drop:
             - ALL
-        terminationMessagePolicy: FallbackToLogsOnError
         volumeMounts:
         - name: tmp
           mountPath: /tmp
