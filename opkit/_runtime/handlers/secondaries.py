@@ -461,7 +461,8 @@ class Secondaries:
         owned, resource = [reader for reader in readers if reader.is_owned], readers[0].resource
         # With `owns="*"`, a kind has no reader before its first child.
         may_own = owned or any(dynamic.covers(resource) for dynamic in self.owning_any(handler))
-        if may_own and not self._read_all(owned, primary, handler, None, found.name):
+        children = self._read_all(owned, primary, handler, None, found.name)  # these may have other names too
+        if may_own and not any(identity(child) == identity(found) for _, child in children):
             # A handler may take `LookupError` for a missing child. Users read the text, so it omits the namespace.
             raise PermanentError(
                 f"secondary() found no child {resource.kind} {found.name}, but another namespace's object with that "

@@ -149,6 +149,22 @@ def test_a_child_is_returned_even_if_its_name_is_also_referred_to(event_injector
     assert found(op) == namespace
 
 
+@pytest.mark.parametrize("siblings", [1, 2])
+def test_other_children_do_not_vouch_for_another_namespaces_object(event_injector, registry, siblings):
+    relate_the_platforms_secret(registry, "name")
+
+    @opkit.reconcile(BUCKETS, owns=["secrets"], registry=registry)
+    async def reconcile(secondary, cluster):
+        await cluster.sync([login("team-a") | {"metadata": {"name": f"key-{n}"}} for n in range(siblings)])
+        secondary("secrets", "login")
+
+    op = event_injector(registry)
+    op.add(login("platform"))
+    op.add("buckets", "photos", "team-a")
+    op.advance(5)
+    assert all(map(is_refused, op.calls())) and len(op.list("secrets", "team-a")) == siblings
+
+
 def test_a_finalizer_gets_no_object_in_place_of_a_child(event_injector, registry):
     relate_the_platforms_secret(registry, "name")
     opkit.reconcile(BUCKETS, owns=["secrets"], registry=registry)(lambda: None)
