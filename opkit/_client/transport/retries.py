@@ -30,11 +30,6 @@ class ConnectFailed(ConnectionError):
     """Report that no connection was established, so that the request was not sent."""
 
 
-def has_timed_out(error: ApiError) -> bool:
-    """Return whether the client, the server or a gateway has given up waiting for the result of a request."""
-    return isinstance(error.__cause__, TimeoutError) or error.status == 504
-
-
 def is_unparsable(error: ApiError) -> bool:
     """Return whether the server could not parse a request's body. It reports some of these errors as a 500."""
     return error.status in (400, 422, 500) and re.match(_UNPARSABLE, error.message, re.DOTALL) is not None

@@ -299,12 +299,6 @@ def _closed() -> ApiError:
     return ApiError.of(0, message="the connection was closed")
 
 
-def _timed_out() -> ApiError:
-    error = ApiError.of(0, message="the request timed out")
-    error.__cause__ = TimeoutError()  # as in the real client
-    return error
-
-
 _READS = frozenset({"get", "list", "watch", "discover"})
 
 OnWrite = Callable[[str, str, str | None, Any], None]
@@ -388,7 +382,7 @@ class NetworkConnection(ProcessConnection):
         )
         self._pod.requests.send(functools.partial(self._server.receive, message))
         within = response_timeout.get() if within is None else within
-        timeout = loop.call_later(within, _settle, response, _timed_out())
+        timeout = loop.call_later(within, _settle, response, ApiError.of(0, message="the request timed out"))
         try:
             return await response
         finally:

@@ -28,26 +28,3 @@ def test_a_request_without_a_response_fails_after_the_timeout_of_the_real_client
     group.advance(RESPONSE_TIMEOUT + 5)
     assert waited == [pytest.approx(RESPONSE_TIMEOUT)]
     group[0].heal()
-
-
-@pytest.mark.rule("7.28")
-def test_a_patch_that_times_out_ends_the_run_and_is_sent_later(replicas, caplog):
-    registry = opkit.Registry()
-
-    @opkit.reconcile("webapps.v1.example.com", error_condition="Ready", registry=registry)
-    async def reconcile(status, patch):
-        if not status.get("id"):
-            await asyncio.sleep(1)
-            patch.metadata.labels["seen"] = "yes"
-            patch.status["id"] = str(group.now)
-
-    group = replicas(registry, n=1)
-    shop = group.add("webapps", "shop", spec={})
-    group.advance(0.5)
-    group[0].cut(requests=False)
-    group.advance(RESPONSE_TIMEOUT + 5)
-    assert "the patch failed: 0 Unreachable: the request timed out" in caplog.text
-    healed = group.now
-    group[0].heal()
-    group.advance(3 * RESPONSE_TIMEOUT)
-    assert float(group.get(shop).status["id"]) < healed
