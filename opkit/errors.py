@@ -7,7 +7,6 @@ Define the errors that opkit raises, and those that handlers raise to control re
     ├── ForgottenAwait       a handler did not await an API call, so it was not sent
     ├── LeadershipLost       leadership was lost and a handler did not stop
     ├── InvalidObject        an object failed validation against its class
-    ├── InvalidValue, InvalidType   a ValueError or TypeError whose text the object's users may read
     ├── StartupError         a startup handler failed, or the settings are invalid
     ├── QueueBackendError    the Redis or PostgreSQL queue has a wrong address, password or version
     │   └── QueueBackendUnavailable   that queue is unreachable; the operation can be retried
@@ -174,11 +173,11 @@ class InvalidObject(OpkitError):
         return problem if self._subject is None else f"{self._subject} is invalid: {problem}"
 
 
-class InvalidValue(OpkitError, ValueError):
+class InvalidValue(ValueError):
     """Reject a manifest, a reference or a file. The message is published, so it must quote no more than names."""
 
 
-class InvalidType(OpkitError, TypeError):
+class InvalidType(TypeError):
     """Reject the type or the form of a value, with a message like that of `InvalidValue`."""
 
 
@@ -379,8 +378,7 @@ class Invalid(ApiError):
     """
     Report HTTP 422: the object failed the server's validation.
 
-    `cluster` also raises it for a manifest or patch that the server can't parse. `status` may then be 400. A manifest
-    with a `None` value in `matchLabels` gets it without a request.
+    `cluster` also raises it for a manifest or patch that the server can't parse. `status` may then be 400.
 
     ```python
     assert isinstance(opkit.ApiError.of(422), opkit.Invalid)
@@ -667,7 +665,7 @@ def describe(error: BaseException) -> str:
 def is_for_users(error: BaseException) -> bool:
     """Return whether an error's text is meant for an object's users. Any other exception may quote a secret."""
     is_deliberate = _is_named(error, "TemporaryError") or _is_named(error, "PermanentError")
-    return is_deliberate or isinstance(error, OpkitError | Denied)
+    return is_deliberate or isinstance(error, OpkitError | InvalidValue | InvalidType | Denied)
 
 
 def describe_for_users(error: BaseException, describe_error: Callable[[BaseException], str] = describe) -> str:

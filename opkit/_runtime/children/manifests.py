@@ -19,7 +19,7 @@ from opkit._crd.library_objects import is_library_object
 from opkit._crd.objects import Object, as_json, body_of, is_built, is_foreign
 from opkit._runtime.children.marks import RELEASED, RETAINED, is_cross_namespace
 from opkit._runtime.writer.unset_fields import may_have_null, omit_all
-from opkit.errors import Invalid, InvalidType, InvalidValue
+from opkit.errors import InvalidType, InvalidValue
 
 _WRAPPERS = {CreateOnly: "create_only", Recreated: "recreate", Retained: "retain"}
 
@@ -110,14 +110,14 @@ def _check_target(manifest: Raw, verb: str) -> None:
 
 
 def check_selectors(manifest: Raw, verb: str) -> None:
-    """Raise `Invalid` for a `None` value in `matchLabels`, because omitting it would widen the selector (rule 7.24)."""
+    """Raise `ValueError` for a `None` in `matchLabels`, because omitting it would widen the selector (rule 7.24)."""
     if not may_have_null(manifest):
         return
     own_selector = _OWN_SELECTORS.get((str(manifest.get("apiVersion")), str(manifest.get("kind"))))
     for selector, label in _missing_labels(manifest, ""):
         if selector != own_selector:
             field = f"{selector}.matchLabels.{label}".removeprefix(".")
-            raise Invalid(
+            raise InvalidValue(
                 f"cluster.{verb}(): {manifest.get('kind')} {reference(manifest)} has None in {field}, and without "
                 "that label the selector would match more objects; give the label a value, or remove its key"
             )

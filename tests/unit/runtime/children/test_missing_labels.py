@@ -81,7 +81,7 @@ def test_nothing_is_written_or_pruned(registry, event_injector, verb, form):
     op.modify(APP, {"spec": {"has_team": False}})
     op.drain()
     error = op.calls()[-1].error
-    assert isinstance(error, opkit.Invalid)
+    assert isinstance(error, ValueError)
     assert "NetworkPolicy web has None in spec.podSelector.matchLabels.team" in str(error)
     assert len(op.writes()) == writes
 
@@ -103,7 +103,7 @@ def test_only_a_workloads_own_selector_may_lack_a_label(api_version, kind, spec,
     if path is None:
         check_selectors(body, "apply")
     else:
-        with pytest.raises(opkit.Invalid, match=re.escape(f"{path}.matchLabels.team")):
+        with pytest.raises(ValueError, match=re.escape(f"{path}.matchLabels.team")):
             check_selectors(body, "apply")
 
 
@@ -116,5 +116,5 @@ def test_a_typed_object_as_a_patch_removes_no_label(registry, event_injector):
     stored = op.add(policy({"matchLabels": {"app": "web", "team": "shop"}}))
     op.add("apps", "a")
     op.drain()
-    assert isinstance(op.calls()[0].error, opkit.Invalid)
+    assert isinstance(op.calls()[0].error, ValueError)
     assert op.get(stored).spec["podSelector"]["matchLabels"]["team"] == "shop"
