@@ -23,8 +23,12 @@ from opkit._core.timing.clock import Clock, LoopClock
 from opkit._endpoints.server.lag import meter
 from opkit._endpoints.server.routes import RouteGroup
 from opkit._leaderelection.state import ElectionState
+from opkit._logging import get_logger
 from opkit._runtime.cache.reflector import blocking_readiness
+from opkit.errors import describe
 lazy from opkit._runtime.operator import Operator
+
+logger = get_logger("opkit.activities")
 
 # The event loop lag, in seconds, at which liveness fails. The usual cause is a blocking call in an async handler.
 _MAX_LAG = 5.0
@@ -152,6 +156,7 @@ def _as_json(value: Any) -> Any:
     try:
         return json.loads(json.dumps(value, default=_default), parse_constant=str)
     except Exception as error:  # `default` runs the user's code
+        logger.error("A probe handler's result can't be converted to JSON: %s", describe(error))
         return f"the probe handler's result can't be converted to JSON: {type(error).__name__}"
 
 

@@ -148,10 +148,10 @@ class Probes:
         try:
             result = await probe()
         except (Exception, SystemExit, asyncio.CancelledError) as error:  # nothing waits for a cancelled call
-            if (message := describe_for_users(error)) != self.errors.get(name):
-                _activity_logger.error("The probe %s failed: %s", name, describe(error), exc_info=error)
-            self.errors[name] = message
-            return message
+            traceback = None if name in self.errors else error
+            _activity_logger.error("The probe %s failed: %s", name, describe(error), exc_info=traceback)
+            self.errors[name] = describe_for_users(error)
+            return self.errors[name]
         finally:
             timer.cancel()
         self.errors.pop(name, None)
