@@ -20,8 +20,6 @@ from opkit.errors import InvalidType, InvalidValue, PermanentError
 # A kind's scope is unknown until it is discovered, so each reference is also indexed under this namespace.
 _CLUSTER_SCOPED = ""
 
-_FIELDS = ("apiVersion", "apiGroup", "group", "kind", "namespace", "name")
-
 
 @dataclasses.dataclass(slots=True)
 class _Summary:
@@ -156,7 +154,7 @@ def _targets_in(result: Any, primary: Raw, declared: Reference) -> Iterator[Obje
 def _references_in(result: Any) -> Iterator[Mapping[str, Any]]:
     """Yield the object references in a result, as JSON. One with an empty name refers to nothing."""
     if isinstance(found := as_json(result), Mapping):
-        for key in _FIELDS:
+        for key in ("apiVersion", "kind", "namespace", "name"):
             if not isinstance(found.get(key), str | None):
                 raise InvalidType(f"the {key} of a reference must be a string")
         if found.get("name"):
@@ -178,5 +176,7 @@ def _kind_of(reference: Mapping[str, Any]) -> ResourceSelector:
         group, _, version = api_version.rpartition("/")
     else:
         group, version = reference.get("apiGroup") or reference.get("group") or "", None
+    if not isinstance(group, str):
+        raise InvalidType("the group of a reference must be a string")
     ResourceSelector.parse(group, version or "v1", kind)  # only to check the syntax
     return ResourceSelector(kind, group, version or None)

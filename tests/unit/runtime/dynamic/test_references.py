@@ -146,7 +146,7 @@ def test_ordinary_forms_of_a_reference_work(registry, event_injector, result):
         ("settings", "must return references with apiVersion, kind and name"),
         (opkit.select({"app": "shop"}), "supports no selectors"),
         ({"apiVersion": "v1", "name": "settings"}, "needs a kind"),
-        ({"apiGroup": 0, "kind": "ConfigMap", "name": "settings"}, "the apiGroup of a reference must be a string"),
+        ({"apiGroup": 1, "kind": "ConfigMap", "name": "settings"}, "the group of a reference must be a string"),
         ({"apiVersion": "v1", "kind": "Pod", "selector": {}}, "has no name"),
         ({**target(CONFIG), "name": 3}, "the name of a reference must be a string"),
         ({**target(CONFIG), "apiVersion": "../v1"}, "not a valid API group"),
