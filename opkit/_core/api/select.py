@@ -5,7 +5,7 @@ import dataclasses
 from opkit._core.api.names import dns_label_problems
 from opkit._core.api.selector import AnyLabelSelector, LabelSelector
 from opkit._core.safe_text import safe_repr
-from opkit.errors import InvalidValue
+from opkit.errors import InvalidType, InvalidValue
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -46,7 +46,7 @@ def select(
     ```
     """
     if not isinstance(all_namespaces, bool):
-        raise TypeError(f"opkit.select(): all_namespaces must be True or False, not {safe_repr(all_namespaces)}")
+        raise InvalidType("opkit.select(): all_namespaces must be True or False")
     if namespace not in (None, "") and (not isinstance(namespace, str) or dns_label_problems(namespace)):
         raise InvalidValue(f"opkit.select(): namespace must be the name of one namespace, not {safe_repr(namespace)}")
     if [bool(namespace), namespace_selector is not None, all_namespaces].count(True) > 1:

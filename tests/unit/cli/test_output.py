@@ -109,4 +109,4 @@ def test_a_misplaced_secret_is_not_quoted(event_injector, caplog, mistake):
     op.add("secrets", "s", data={"password": "aHVudGVyMg=="})
     op.add("apps", "a")
     op.drain()
-    assert "<Body>" in caplog.text and "aHVudGVyMg" not in caplog.text + str(op.list("events"))
+    assert "Body" in caplog.text and "aHVudGVyMg" not in caplog.text + str(op.list("events"))

@@ -116,7 +116,7 @@ def registry_of(pod):
     def use_references(body, secondary):
         if gadget := body["spec"].get("uses") and secondary(GADGETS, body["spec"]["uses"]):
             oracle.used(body, gadget)
-            if secret := gadget["spec"].get("uses") and secondary("secrets", gadget["spec"]["uses"]):
+            if secret := gadget["spec"].get("uses") and secondary("secrets", gadget["spec"]["uses"], "vault"):
                 oracle.used(gadget, secret)
         pod.world.reach("handler")
 

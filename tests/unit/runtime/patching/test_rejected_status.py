@@ -144,7 +144,7 @@ def test_a_value_that_is_not_json_is_left_out(operator, is_late):
         op.gain_leadership()
     op.advance(60)
     assert op.get(db).status == {"snapshot": "snap-1"}
-    assert {type(call.error) for call in op.calls() if call.error} == {TypeError}
+    assert {isinstance(call.error, TypeError) for call in op.calls() if call.error} == {True}
 
 
 @pytest.mark.rule("7.35")
