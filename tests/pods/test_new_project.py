@@ -112,10 +112,13 @@ def test_a_stuck_rollout_keeps_a_ready_leader_and_blocks_no_drain(cluster, insta
     assert cluster.overlaps() == []
 
 
-def test_a_pod_shows_why_the_operator_crashed(cluster, installed):
+def test_only_the_log_shows_why_the_operator_crashed(cluster, installed):
+    healthy = cluster.ready_pods()
     add_argument(cluster, "/app/misspelled.py")
-    reason = re.compile(r"Message:\s+Error: no such file or folder: \S*misspelled\.py")
-    assert eventually(lambda: reason.search(cluster.kubectl("describe", "pods", "-n", NAMESPACE)), 90)
+    (broken,) = eventually(lambda: {pod["metadata"]["name"] for pod in cluster.pods()} - healthy, 30)
+    reason, log = "no such file or folder", ("kubectl", "logs", "--previous", broken, "-n", NAMESPACE)
+    eventually(lambda: reason in cluster.attempt(*log).stdout, 90)
+    assert reason not in cluster.kubectl("describe", "pod", broken, "-n", NAMESPACE)
 
 
 def test_a_chart_with_webhooks_changes_its_election_and_is_updated_under_writes(cluster, project):

@@ -63,7 +63,7 @@ def test_failures_are_reported_and_a_restarted_operator_clears_them(define, regi
         if spec["mode"] != "fine":
             conditions.set("Ready", True, "Up")
         if spec["mode"] == "raise":
-            raise RuntimeError(f"request {next(ids)} failed")
+            raise opkit.TemporaryError(f"request {next(ids)} failed")
         patch.status["size"] = "large" if spec["mode"] == "rejected" else 1
 
     things.create("a", {"mode": "raise"})
@@ -73,7 +73,7 @@ def test_failures_are_reported_and_a_restarted_operator_clears_them(define, regi
         assert [call.attempt for call in operator.watcher.calls[:4]] == [1, 2, 3, 4]
         first = ready(things)
         assert (first["status"], first["reason"]) == ("False", "ReconcileFailed")
-        assert first["message"].startswith("RuntimeError: request")
+        assert first["message"].startswith("TemporaryError: request")
         things.patch("a", {"spec": {"mode": "rejected"}})
         eventually(lambda: "status.size" in ready(things)["message"], 20)
         assert ready(things)["lastTransitionTime"] == first["lastTransitionTime"]
