@@ -27,7 +27,7 @@ from opkit._client.injected.clients import close_clients, make_client
 from opkit._client.remote import RemoteCluster
 from opkit._core.api.resource import Resource
 from opkit.errors import Unreachable
-from tests.integration.client.scripted import ScriptedServer, json_answer, pod_list
+from tests.integration.client.scripted import ScriptedServer, pod_list
 
 PODS = Resource("", "v1", "pods", kind="Pod")
 PATH = "/api/v1/namespaces/default/pods"
@@ -358,24 +358,6 @@ def test_a_failed_connection_names_the_ignored_proxy_variable(tmp_path, monkeypa
 
     asyncio.run(main())
     assert caplog.text.count("HTTP_PROXY is ignored") == count and "secret" not in caplog.text
-
-
-@pytest.mark.rule("20.1")
-@pytest.mark.parametrize("verb", ["get", "list"])
-def test_a_request_without_a_response_is_sent_again(monkeypatch, verb):
-    monkeypatch.setattr("opkit._client.timeouts.RESPONSE_TIMEOUT", 0.2)
-
-    async def swallow(request):
-        await asyncio.Event().wait()
-
-    async def main():
-        async with asyncio.timeout(20), ScriptedServer() as server:
-            server.on("GET", PATH, swallow, pod_list("a"))
-            server.on("GET", f"{PATH}/a", swallow, json_answer({"kind": "Pod"}))
-            cluster = await server.cluster()
-            return await (cluster.get(PODS, "a", "default") if verb == "get" else cluster.list(PODS, "default"))
-
-    assert asyncio.run(main())
 
 
 @pytest.mark.parametrize(

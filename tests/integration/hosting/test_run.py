@@ -171,7 +171,9 @@ def show(memo, **_):
     assert http(port, "/healthz")[1]["probes"] == {"zone": "west"}
     (operator.folder / "broken").touch()
     status, body = http(port, "/healthz")
-    assert status == 503 and "no zone" in body["checks"]["kopf probe zone"]["detail"]
+    assert (
+        status == 503 and "RuntimeError" in body["checks"]["kopf probe zone"]["detail"] and "no zone" not in str(body)
+    )
     (operator.folder / "broken").unlink()
     assert http(port, "/healthz")[0] == 200
 
