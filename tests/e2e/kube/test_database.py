@@ -153,7 +153,7 @@ def create_while_watches_lag(s):
 def restart_without_permissions(s):
     s.grant(without=("list", "watch"))
     with s.operator(may_fail=True):
-        eventually(lambda: s.log.read_text().count("NotSynced") >= 2)
+        eventually(lambda: s.log.read_text().count("NotSynced") >= 2, 90)  # the killed process still has the Lease
         s.grant()
         eventually(lambda: "Caches synced" in s.log.read_text(), 60)
         s.change("users", "Starting", resources={"limits": {"cpu": 2}})
