@@ -127,7 +127,7 @@ def _widening_note(webhook: AdmissionWebhook, installation: Installation) -> Ite
     if listed and names.difference(listed):
         effects.append(
             f"is called outside {', '.join(listed)}, where the operator has no Roles, so that its reads get 403; "
-            "omit --watch-namespace, or declare them with opkit.rbac(..., namespace=...)"
+            "replace --watch-namespace with --all-namespaces, or declare them with opkit.rbac(..., namespace=...)"
         )
     if effects:
         yield f"{webhook.name} has all_namespaces=True, so it {', and '.join(effects)}"
