@@ -10,9 +10,9 @@ import json
 import sys
 import typing
 from collections.abc import Mapping
-from typing import Any, ClassVar, Protocol
+from typing import Any, ClassVar, Literal, Protocol
 
-from opkit._core.api.body import LEAVES, Body, Meta, Raw, clone, reference
+from opkit._core.api.body import LEAVES, Body, Meta, Raw, clone, reference, without_nulls
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.api.secret_errors import SecretText
 from opkit._core.api.watch import MetadataBody
@@ -237,11 +237,11 @@ def _new_body(cls: type[Object], metadata: object) -> Raw:
     }
 
 
-def _built_body(instance: Object) -> Raw:
+def _built_body(instance: Object, nulls: Literal[False, "labels"] = False) -> Raw:
     """Return a built object as JSON, with the edits to its metadata and models."""
     source = typing.cast(_BuiltSource, instance._source)
     values = {name: vars(instance)[name] for name in instance.__opkit_parts__ if name in vars(instance)}
-    fields = restored_body(take_snapshot(values), as_json(values), source.readings.of(source.raw))
+    fields = restored_body(take_snapshot(values), as_json(values, nulls), source.readings.of(source.raw))
     # Merely reading a field that was not given does not add it.
     fields = {
         name: value
@@ -311,12 +311,13 @@ def body_of(value: Mapping[str, Any] | Object | LibraryObject) -> Mapping[str, A
     return typing.cast("Mapping[str, Any]", value)
 
 
-def as_json(value: Any, nulls: bool = False) -> Any:
+def as_json(value: Any, nulls: bool | Literal["labels"] = False) -> Any:
     """
     Copy a request payload, converting models, secrets, enums, aware datetimes and subclasses of plain values to JSON.
 
     `nulls` keeps model fields that are `None`, which a merge patch needs in order to remove them. Models of
-    the `kubernetes` client never keep them, because there `None` means unset.
+    the `kubernetes` client never keep them, because there `None` means unset. `"labels"` keeps only the values in
+    `matchLabels`, so that a manifest with one can be refused.
     """
     # The checks for `Mapping` and for subclasses are slower than those of the exact type.
     if type(value) is dict or (type(value) is not list and isinstance(value, Mapping)):
@@ -337,7 +338,7 @@ def as_json(value: Any, nulls: bool = False) -> Any:
     if isinstance(value, datetime.datetime) and value.utcoffset() is not None:
         return _timestamp(value)
     if is_built(value):
-        return _built_body(value)
+        return _built_body(value, "labels" if nulls == "labels" else False)
     if is_library_object(value):  # first, because newer `kubernetes` models are pydantic models too
         return as_json(_library_json(value), nulls=nulls)
     is_secret = "pydantic" in sys.modules and hasattr(type(value), "get_secret_value")
@@ -346,15 +347,17 @@ def as_json(value: Any, nulls: bool = False) -> Any:
     if is_secret:
         return models.reveal_secret(value)
     found = models.written(type(value), value)
-    return found if nulls else as_stored(value, _without_unset(found))
+    if nulls is True:
+        return found
+    return as_stored(value, _with_only_null_labels(found) if nulls else without_nulls(found))
 
 
-def _without_unset(dump: Any) -> Any:
-    """Return a model's JSON without null fields. A null label stays in a selector, so that `cluster` can refuse it."""
+def _with_only_null_labels(dump: Any) -> Any:
+    """Return a model's JSON without null fields, except in `matchLabels`."""
     if isinstance(dump, dict):
         fields = ((key, item) for key, item in dump.items() if item is not None)
-        return {key: item if key == "matchLabels" else _without_unset(item) for key, item in fields}
-    return [_without_unset(item) for item in dump] if isinstance(dump, list) else dump
+        return {key: item if key == "matchLabels" else _with_only_null_labels(item) for key, item in fields}
+    return [_with_only_null_labels(item) for item in dump] if isinstance(dump, list) else dump
 
 
 def _library_json(value: Any) -> Any:

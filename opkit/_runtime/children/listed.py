@@ -45,7 +45,7 @@ def unpack(
     """Append the manifests of one argument to a list. Return the argument with their indexes in their place."""
     if type(body) is dict and "items" not in body and body.get("kind") != "List" and not is_create_only:
         # A copy, because the handler may change its own during the call, or before a later write to the child.
-        manifests.append(Listed(as_json(body), False, is_retained, False, propagation))
+        manifests.append(Listed(as_json(body, "labels"), False, is_retained, False, propagation))
         return len(manifests) - 1
     if isinstance(body, CreateOnly):
         return unpack(body.body, manifests, True, is_retained, propagation)

@@ -42,7 +42,7 @@ def manifest_of(body: Any, verb: str, *, overwrites: bool = True) -> Raw:
     Raises `TypeError` or `ValueError` if it identifies no object, or if it `overwrites` one with only its metadata.
     """
     _check_type(body, verb)
-    manifest = as_json(body) if type(body) is dict or not is_library_object(body) else body_of(body)
+    manifest = as_json(body, "labels") if type(body) is dict or not is_library_object(body) else body_of(body)
     is_partial = isinstance(body, MetadataBody) or isinstance(manifest, MetadataBody)
     if overwrites and is_partial and manifest.keys() <= {"apiVersion", "kind", "metadata"}:
         raise InvalidValue(

@@ -107,14 +107,19 @@ def test_only_a_workloads_own_selector_may_lack_a_label(api_version, kind, spec,
             check_selectors(body, "apply")
 
 
-def test_a_typed_object_as_a_patch_removes_no_label(registry, event_injector):
-    @opkit.reconcile("apps.v1.example.com", registry=registry)
+@pytest.mark.parametrize(("verb", "part"), [("patch", "spec"), ("patch_status", "status")])
+def test_a_typed_object_as_a_patch_removes_no_label(registry, event_injector, verb, part):
+    @opkit.resource("example.com", "v1", "gears", registry=opkit.Registry())
+    class Gear(opkit.Object):
+        spec: PolicySpec
+        status: PolicySpec
+
+    @opkit.reconcile("gears.v1.example.com", registry=registry)
     def reconcile(cluster):
-        cluster.patch(POLICIES, "web", None, FORMS["typed object"]())
+        patch = Gear(metadata={"name": "a"}, **{part: PolicySpec(podSelector=MISSING)})
+        getattr(cluster, verb)("gears.v1.example.com", "a", None, patch)
 
     op = event_injector(registry)
-    stored = op.add(policy({"matchLabels": {"app": "web", "team": "shop"}}))
-    op.add("apps", "a")
+    gear = op.add("gears", "a", **{part: {"podSelector": {"matchLabels": {"team": "shop"}}}})
     op.drain()
-    assert isinstance(op.calls()[0].error, ValueError)
-    assert op.get(stored).spec["podSelector"]["matchLabels"]["team"] == "shop"
+    assert op.get(gear)[part]["podSelector"]["matchLabels"] == {"app": "web", "team": "shop"}
