@@ -174,7 +174,7 @@ class InvalidObject(OpkitError):
 
 
 class InvalidValue(ValueError):
-    """Reject a manifest, a reference or a file. The message is published, so it must quote no more than names."""
+    """Reject a manifest, a reference or a file. The message is published, so it must not quote a Secret."""
 
 
 class InvalidType(TypeError):

@@ -12,7 +12,7 @@ from opkit._runtime.cache.store import Store
 from opkit._runtime.sources.label_index import LabelIndex, add_member, remove_member
 from opkit._runtime.sources.secondary import Key, Name
 from opkit._runtime.sources.targets import SelectorTarget, Target
-from opkit.errors import InvalidObject, NotSynced, PermanentError, describe_for_users
+from opkit.errors import InvalidObject, InvalidValue, NotSynced, PermanentError, describe_for_users
 
 logger = get_logger("opkit.secondary")
 
@@ -96,7 +96,9 @@ class ReferenceIndex:
             except InvalidObject:
                 pass  # the object's reconcile reports this
             except Exception as error:
-                problem = error
+                # opkit's rejection of a selector quotes it, which must not publish a Secret's data.
+                quotes_secret = isinstance(error, InvalidValue) and primary.get("kind") == "Secret"
+                problem = ValueError(str(error)) if quotes_secret else error
                 logger.exception("The references function %s failed on %s.", self.function, reference(primary))
             self._last = (primary, targets, problem)
         return self._last[1:]

@@ -313,6 +313,22 @@ def test_the_log_has_a_validators_exception_if_on_invalid_is_called(webapps, cap
     assert SECRET in caplog.text
 
 
+@pytest.mark.parametrize("argument", ["selector", "namespace"])
+def test_an_invalid_selector_from_a_secret_is_not_published(webapps, registry, argument):
+    opkit.references("secrets", of=WEBAPPS, registry=registry)(lambda: "login")
+
+    @opkit.references("configmaps", of="secrets", registry=registry)
+    def tenants(body):
+        return opkit.select(**{"selector": {}, argument: body["data"]["token"]})
+
+    op = webapps(lambda secondary: secondary("configmaps"), error_condition="Ready")
+    op.add("secrets", "login", data={"token": "c2Vj/3JldA=="})
+    app = op.add(WEBAPPS, "a")
+    op.drain()
+    assert published(op, app).endswith(f"on Secret default/login: ValueError {DETAILS}")
+    assert "c2Vj" in str(op.explain(app))
+
+
 async def raises_a_group():
     raise ExceptionGroup(SECRET, [opkit.TemporaryError("no endpoint yet"), OSError(SECRET)])
 
