@@ -148,8 +148,9 @@ class Probes:
         try:
             result = await probe()
         except (Exception, SystemExit, asyncio.CancelledError) as error:  # nothing waits for a cancelled call
-            traceback = None if name in self.errors else error
-            _activity_logger.error("The probe %s failed: %s", name, describe(error), exc_info=traceback)
+            if not isinstance(error, asyncio.CancelledError):  # as it is at shutdown
+                traceback = None if name in self.errors else error
+                _activity_logger.error("The probe %s failed: %s", name, describe(error), exc_info=traceback)
             self.errors[name] = describe_for_users(error)
             return self.errors[name]
         finally:

@@ -261,3 +261,14 @@ def test_a_shard_map_in_a_newer_format_fails_readiness_while_its_writers_run(reg
 def test_merged_readiness_supports_every_phase(phase):
     found = {1: {"ready": True, "phase": "ready", "reason": "a"}, 2: {"ready": False, "phase": phase, "reason": "b"}}
     assert merging.readiness(found, {})["phase"] == phase
+
+
+def test_a_probe_that_is_cancelled_at_shutdown_logs_no_failure(registry, caplog):
+    @opkit.probe(registry=registry)
+    async def slow():
+        await asyncio.sleep(1000)
+
+    with FakeEventInjector(registry) as op:
+        op.drain()
+        assert "no result" in healthz(op)[1]["probes"]["slow"]
+    assert "The probe slow failed" not in caplog.text
