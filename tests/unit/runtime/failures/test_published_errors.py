@@ -229,6 +229,23 @@ def test_no_webhook_responds_with_the_text_of_an_unexpected_exception(place, mak
     assert SECRET not in json.dumps(asyncio.run(respond())) and failed
 
 
+def test_the_log_has_a_validators_exception_in_a_webhook(registry, caplog):
+    class Spec(pydantic.BaseModel):
+        @pydantic.model_validator(mode="after")
+        def check(self):
+            raise OSError("the vault is down")
+
+    @opkit.validate(*WEBAPPS, registry=registry)
+    def check(spec: Spec): ...
+
+    async def respond():
+        async with running(registry) as host:
+            return await host.respond(next(iter(host.webhooks)), admission())
+
+    assert asyncio.run(respond())["response"]["status"]["message"] == f"spec: OSError {DETAILS}"
+    assert "OSError: the vault is down" in caplog.text
+
+
 @pytest.mark.parametrize("options", ["", ", retries=1", ", errors=kopf.ErrorsMode.PERMANENT"])
 def test_hosted_kopf_handlers_store_only_deliberate_errors(event_injector, tmp_path, options):
     (tmp_path / "handlers.py").write_text(f"""
