@@ -124,7 +124,7 @@ class Object:
     @property
     def body(self) -> Body:
         """Return the whole object as a dict, as untyped handlers receive it."""
-        return Body.of(_built_body(self)) if is_built(self) else self._source.body
+        return Body.of(_built_body(self, "labels")) if is_built(self) else self._source.body
 
     @property
     def metadata(self) -> Meta:
@@ -237,7 +237,7 @@ def _new_body(cls: type[Object], metadata: object) -> Raw:
     }
 
 
-def _built_body(instance: Object, nulls: Literal[False, "labels"] = False) -> Raw:
+def _built_body(instance: Object, nulls: Literal[False, "labels"]) -> Raw:
     """Return a built object as JSON, with the edits to its metadata and models."""
     source = typing.cast(_BuiltSource, instance._source)
     values = {name: vars(instance)[name] for name in instance.__opkit_parts__ if name in vars(instance)}

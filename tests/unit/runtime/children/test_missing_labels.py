@@ -48,6 +48,7 @@ FORMS = {
     "model": lambda: policy(Selector(**MISSING)),
     "typed object": lambda: NetworkPolicy(metadata={"name": "web"}, spec=PolicySpec(podSelector=MISSING)),
     "typed object from a dict": lambda: NetworkPolicy(metadata={"name": "web"}, spec={"podSelector": MISSING}),
+    "body of a typed object": lambda: FORMS["typed object"]().body,
     "client model": client_model,
     "loaded": lambda: opkit.load_manifests(json.dumps(policy(MISSING)))[0],
     "list": lambda: {"apiVersion": "v1", "kind": "List", "items": [policy(MISSING)]},
