@@ -8,6 +8,7 @@ import opkit
 from opkit import Registry
 from opkit._core.config.settings import Role
 from opkit._core.timing.clock import LoopClock
+from opkit._endpoints.health import readiness
 from opkit._sharedqueue.outbox import CompletionBuffer
 from opkit.errors import QueueBackendError, QueueBackendUnavailable
 from opkit.shared_queue import Claim, Completion
@@ -261,3 +262,14 @@ def test_successful_reads_do_not_end_an_outage_of_writes(group, runs, caplog):
     group.advance(3)
     assert not group.operator._internals.queue_client.error and runs.names == ["s000"]
     assert caplog.text.count("has recovered") == 1
+
+
+@pytest.mark.rule("21.1")
+def test_readiness_has_only_the_type_of_a_backends_unexpected_exception(group, caplog, mocker):
+    group.advance(1)
+    mocker.patch.object(group.watcher, "put", side_effect=OSError("cannot log in with swordfish"))
+    add(group, 1)
+    group.advance(0.5)
+    reason = readiness(group.operator).reason
+    assert "OSError" in reason and "swordfish" not in reason
+    assert "swordfish" in caplog.text
