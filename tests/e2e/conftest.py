@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from packaging.specifiers import SpecifierSet
 
-from opkit.testing._kube import KubeServer
+from opkit.testing import KubeServer
 from tests.e2e.prepare import RECIPES, installed_kubectl
 from tests.e2e.requirements import assets, kube_version
 

@@ -8,8 +8,8 @@ import pytest
 
 import opkit
 from opkit.testing import FakeEventInjector
-from opkit.testing._connection import ProcessConnection
 from tests.support import ROOT
+from tests.support.internals import ProcessConnection
 from tests.support.sizes import IS_FULL, SEED, exhaustive
 
 FAULTS = ["error", "lost response", "kill before", "kill after"]

@@ -7,10 +7,10 @@ import sys
 
 import pytest
 
-from opkit.testing._crds import permissive_crd
-from opkit.testing._embedded import EmbeddedCluster
+from opkit.testing import EmbeddedCluster
 from tests.support import ROOT
 from tests.support.client import Api, eventually
+from tests.support.internals import permissive_crd
 from tests.support.transcripts import File, steps
 
 CONFIGMAPS = "/api/v1/namespaces/default/configmaps"

@@ -10,9 +10,9 @@ import pytest
 
 import opkit
 from opkit import filter
-from opkit._apiserver.cluster import SimulatedCluster
 from opkit._runtime.watchdog import LIMIT, Watchdog
 from opkit.testing import FakeEventInjector
+from tests.support.internals import SimulatedCluster
 
 
 class WatchdogRecords(logging.Handler):

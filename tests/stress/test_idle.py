@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from packaging.version import Version
 
-from opkit.testing._kube import KubeServer
+from opkit.testing import KubeServer
 from tests.e2e.conftest import kubectl_on_path  # noqa: F401
 from tests.e2e.kube.audit import Audit
 from tests.e2e.kube.installation import SAMPLES, Installed, Site

@@ -5,15 +5,12 @@ import datetime
 import random
 
 import opkit
-from opkit._apiserver.cluster import SimulatedCluster
-from opkit._apiserver.store import ClusterStore
-from opkit._core.api.resource import Resource
+from opkit import Resource
 from opkit._core.timing.clock import LoopClock
 from opkit._endpoints.webhooks import pki, rotation
 from opkit._endpoints.webhooks.bundles import Service, targets
 from opkit._registry.plan import webhook_manifests
-from opkit.testing._crds import permissive_crd
-from opkit.testing._virtual_time import VirtualLoop
+from tests.support.internals import ClusterStore, SimulatedCluster, VirtualLoop, permissive_crd
 
 SERVICE = Service("default", "hook")
 SECRETS = Resource("", "v1", "secrets", "Secret")

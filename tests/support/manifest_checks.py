@@ -10,8 +10,8 @@ from unittest import mock
 import pytest
 
 import opkit
-from opkit.testing._crds import permissive_crd
 from tests.support.drift_cases import MAIN, REFERENCE, deployment, manifest, put, service
+from tests.support.internals import permissive_crd
 
 KINDS = ["configmaps", "secrets", "services", "deployments.apps", "jobs.batch", "persistentvolumeclaims"]
 OWNS = [*KINDS, "gears.v1.example.com"]

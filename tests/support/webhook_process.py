@@ -7,8 +7,8 @@ import ssl
 import subprocess
 import sys
 
-from opkit.testing._ports import free_port
 from tests.support.client import Api, eventually
+from tests.support.internals import free_port
 
 AUTO = ("--webhook-certs", "auto", "--webhook-service", "default/hook")
 

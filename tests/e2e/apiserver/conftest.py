@@ -2,7 +2,7 @@
 
 import pytest
 
-from opkit.testing._embedded import EmbeddedCluster
+from opkit.testing import EmbeddedCluster
 from tests.integration.behaviour.conftest import prepared
 from tests.unit.apiserver.http.conftest import files, server
 

@@ -4,7 +4,7 @@ import os
 
 import pytest
 
-from opkit.testing._embedded import EmbeddedCluster
+from opkit.testing import EmbeddedCluster
 from tests.support.client import Api
 from tests.unit.apiserver.http.conftest import DEFINITION
 

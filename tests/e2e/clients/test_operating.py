@@ -10,10 +10,10 @@ import sys
 
 import pytest
 
-from opkit.testing._ports import free_port
 from tests.e2e.requirements import missing
 from tests.support import ROOT
 from tests.support.client import eventually
+from tests.support.internals import free_port
 from tests.support.transcripts import sources
 
 from . import programs

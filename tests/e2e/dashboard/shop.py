@@ -15,7 +15,7 @@ import tempfile
 import urllib.request
 from pathlib import Path
 
-from opkit.testing._embedded import EmbeddedCluster
+from opkit.testing import EmbeddedCluster
 from tests.e2e.kube.conftest import process
 from tests.support import ROOT
 from tests.support.client import Api, eventually

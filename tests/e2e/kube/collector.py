@@ -3,7 +3,7 @@
 import contextlib
 import subprocess
 
-from opkit.testing._kube import KubeServer
+from opkit.testing import KubeServer
 from tests.e2e.requirements import controller_manager
 from tests.support.client import Api, eventually
 

@@ -12,11 +12,10 @@ from unittest import mock
 import pytest
 
 import opkit
-from opkit._core.reconcile.report import Outcome
-from opkit._runtime.observers.observer import Observer
-from opkit.testing._crds import permissive_crd
-from opkit.testing._kube import KubeServer
+from opkit.observer import Observer, Outcome
+from opkit.testing import KubeServer
 from tests.support.client import MERGE, Api, eventually, unique
+from tests.support.internals import permissive_crd
 
 GROUP = "kube.opkit.dev"
 CRDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"

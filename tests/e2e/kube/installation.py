@@ -11,8 +11,8 @@ import yaml
 
 from opkit._cli import main
 from opkit._generate.manifests.workload import HEALTH_PORT, METRICS_PORT, UI_PORT
-from opkit.testing._ports import free_port
 from tests.support import ROOT
+from tests.support.internals import free_port
 
 from .audit import verbs
 

@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from opkit.testing._kube import KubeServer
+from opkit.testing import KubeServer
 from tests.compat import run_module
 from tests.compat.projects import copy_upgraded, generate_chart
 from tests.e2e import requirements

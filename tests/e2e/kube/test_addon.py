@@ -7,7 +7,7 @@ import subprocess
 import pytest
 
 import opkit
-from opkit.testing._kube import KubeServer
+from opkit.testing import KubeServer
 from tests.e2e import requirements
 from tests.support.client import eventually
 

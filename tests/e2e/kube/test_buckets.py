@@ -12,7 +12,7 @@ from unittest import mock
 import pytest
 import yaml
 
-from opkit.testing._kube import KubeServer
+from opkit.testing import KubeServer
 from tests.e2e.requirements import controller_manager
 from tests.support.client import Api, eventually, unique
 

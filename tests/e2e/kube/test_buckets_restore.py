@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from opkit.testing._kube import KubeServer
+from opkit.testing import KubeServer
 from tests.support.client import Api, eventually
 
 from .conftest import process

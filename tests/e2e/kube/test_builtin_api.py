@@ -10,8 +10,8 @@ import pytest
 from opkit._apiserver.kinds.builtin_kinds import builtin_kinds, plain_storage_kinds
 from opkit._cli import main
 from opkit._generate import builtin_api
-from opkit.testing._ports import free_port
 from tests.support.client import Api, eventually
+from tests.support.internals import free_port
 
 from .installation import Site
 

@@ -11,7 +11,7 @@ import time
 import pytest
 import yaml
 
-from opkit.testing._kube import KubeServer
+from opkit.testing import KubeServer
 from tests.e2e.requirements import controller_manager
 from tests.support.client import Api, eventually
 from tests.support.lagging_proxy import LaggingProxy

@@ -7,8 +7,8 @@ import time
 
 import pytest
 
-from opkit.testing._crds import permissive_crd
 from tests.support.client import Api, eventually, unique
+from tests.support.internals import permissive_crd
 
 from .audit import Audit, refused
 from .collector import server_with_collector

@@ -11,7 +11,7 @@ import yaml
 from opkit._cli import main
 from opkit._generate.kinds import Kinds
 from opkit._generate.rbac.usage import as_file
-from opkit.testing._kube import KubeServer
+from opkit.testing import KubeServer
 from tests.support.client import eventually
 
 from .audit import Audit, refused, verbs

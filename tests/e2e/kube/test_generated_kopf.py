@@ -9,9 +9,9 @@ import sys
 import pytest
 import yaml
 
-from opkit.testing._crds import permissive_crd
-from opkit.testing._kube import KubeServer
+from opkit.testing import KubeServer
 from tests.support.client import eventually
+from tests.support.internals import permissive_crd
 
 from .audit import Audit, refused, verbs
 from .installation import SAMPLES, Installed, Site, at_work

@@ -11,11 +11,10 @@ import yaml
 
 from opkit._cli import main
 from opkit._generate.manifests.workload import WEBHOOK_PORT
-from opkit.testing._crds import permissive_crd
-from opkit.testing._kube import KubeServer
-from opkit.testing._ports import free_port
+from opkit.testing import KubeServer
 from tests.support import ROOT
 from tests.support.client import Api, eventually
+from tests.support.internals import free_port, permissive_crd
 
 from .audit import Audit, refused
 from .installation import OWNER_ENFORCEMENT, SAMPLES, Installed, Site, at_work, generate

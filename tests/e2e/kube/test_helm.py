@@ -8,10 +8,10 @@ import subprocess
 import pytest
 
 from opkit._generate.manifests.workload import WEBHOOK_PORT
-from opkit.testing._kube import KubeServer
-from opkit.testing._ports import free_port
+from opkit.testing import KubeServer
 from tests.e2e import requirements
 from tests.support.client import Api, eventually
+from tests.support.internals import free_port
 
 from .audit import Audit, refused
 from .installation import SAMPLES, Site, at_work, generate

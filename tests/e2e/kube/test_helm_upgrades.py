@@ -5,9 +5,9 @@ import subprocess
 
 import pytest
 
-from opkit.testing._crds import permissive_crd
 from tests.e2e import requirements
 from tests.support.client import unique
+from tests.support.internals import permissive_crd
 
 from .installation import SAMPLES, Site, generate
 

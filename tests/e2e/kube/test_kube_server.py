@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from opkit.testing._kube import KubeServer, KubeServerError
+from opkit.testing import KubeServer, KubeServerError
 from tests.support.client import Api, eventually
 
 pytestmark = pytest.mark.full

@@ -8,7 +8,7 @@ import random
 import pytest
 
 import opkit
-from opkit._core.reconcile.report import Outcome
+from opkit.observer import Outcome
 from tests.e2e.kube.conftest import GROUP, Watcher
 from tests.support.client import eventually
 from tests.support.list_races import SHAPES, Race, Shape, applied, without_beats

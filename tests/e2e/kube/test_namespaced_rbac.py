@@ -6,8 +6,8 @@ import shlex
 import pytest
 import yaml
 
-from opkit.testing._crds import permissive_crd
 from tests.support.client import eventually
+from tests.support.internals import permissive_crd
 
 from .installation import Installed, Site
 

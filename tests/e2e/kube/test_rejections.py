@@ -5,9 +5,9 @@ import asyncio
 import kopf
 import pytest
 
+from opkit import Resource
 from opkit._client.remote import RemoteCluster
 from opkit._core.api.protocol import WatchScope
-from opkit._core.api.resource import Resource
 from opkit.errors import ApiError, Forbidden
 
 pytestmark = pytest.mark.smoke

@@ -5,7 +5,7 @@ import shutil
 
 import pytest
 
-from opkit.testing._kube import KubeServer
+from opkit.testing import KubeServer
 from tests.support.client import eventually
 
 from .audit import Audit, refused

@@ -6,7 +6,7 @@ import random
 import pytest
 
 import opkit
-from opkit._core.config.settings import WatchStrategy
+from opkit import WatchStrategy
 
 from .conftest import GROUP
 

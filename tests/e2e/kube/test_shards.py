@@ -5,7 +5,7 @@ import contextlib
 import pytest
 
 import opkit
-from opkit.testing._kube import KubeServer
+from opkit.testing import KubeServer
 from tests.support.client import Api, eventually, unique
 
 from .conftest import CRDS, GROUP, Running, Things, definition

@@ -8,11 +8,11 @@ from unittest import mock
 
 import pytest
 
-from opkit.testing._crds import permissive_crd
-from opkit.testing._kube import KubeServer
+from opkit.testing import KubeServer
 from tests.e2e.requirements import controller_manager
 from tests.support import ROOT
 from tests.support.client import Api, eventually
+from tests.support.internals import permissive_crd
 
 from .installation import Site
 from .migration import migrate_objects

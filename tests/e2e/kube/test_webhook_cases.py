@@ -5,12 +5,11 @@ import contextlib
 import pytest
 import yaml
 
-from opkit._core.api.resource import Resource
-from opkit._core.config.settings import Settings
+from opkit import Resource, Settings
 from opkit._registry.plan import webhook_manifests
-from opkit.testing._ports import free_port
 from opkit.testing._sources import HandlerModules
 from tests.support.client import Api, eventually
+from tests.support.internals import free_port
 from tests.support.webhook_cases import CRD, HANDLERS, Cases, WatchCases, thing, things
 from tests.support.webhook_process import AUTO, WebhookProcess
 

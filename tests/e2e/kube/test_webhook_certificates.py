@@ -11,9 +11,8 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from opkit._core.timing.clock import time_of_day
 from opkit._endpoints.webhooks import pki
-from opkit.testing._crds import permissive_crd
-from opkit.testing._ports import free_port
 from tests.support.client import Api, eventually, unique
+from tests.support.internals import free_port, permissive_crd
 from tests.support.webhook_process import AUTO, WebhookProcess
 
 pytestmark = pytest.mark.full

@@ -10,7 +10,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from opkit.testing._ports import free_port
+from tests.support.internals import free_port
 from tests.support.transcripts import matches
 
 KEEPS_RUNNING = re.compile(r"(\w+=\S+ )*(opkit (dev|apiserver|run)|kopf run)\b(?!.*--until-idle)")

@@ -9,7 +9,7 @@ import sys
 import pytest
 
 from opkit._generate.image.wheel import build_wheel, wheel_name
-from opkit.testing._kube import KubeServer
+from opkit.testing import KubeServer
 from tests.e2e.requirements import missing
 from tests.e2e.shared_queue.postgres_server import postgres_server
 from tests.support import ROOT

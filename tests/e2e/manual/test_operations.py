@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from opkit.testing._kube import KubeServer
+from opkit.testing import KubeServer
 from tests.e2e.requirements import helm, missing
 from tests.support import ROOT
 from tests.support.client import eventually

@@ -12,10 +12,10 @@ from pathlib import Path
 import yaml
 
 import opkit._generate.manifests
-from opkit.testing._ports import free_port
 from tests.e2e.requirements import unpacked
 from tests.support import ROOT
 from tests.support.client import eventually
+from tests.support.internals import free_port
 
 DOCS = ROOT / "docs"
 ALERTS = Path(opkit._generate.manifests.__file__).with_name("alerts.yaml")

@@ -15,7 +15,7 @@ import yaml
 from prometheus_client.parser import text_string_to_metric_families
 
 import opkit
-from opkit._core.config.settings import Role
+from opkit import Role
 from opkit._endpoints.metrics.collector import metrics_of
 from opkit._endpoints.metrics.samples import read
 from opkit._generate.deployment_options.installation import Installation

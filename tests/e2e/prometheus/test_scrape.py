@@ -13,11 +13,11 @@ import yaml
 from prometheus_client.parser import text_string_to_metric_families
 
 from opkit._endpoints.metrics.families import FAMILIES
-from opkit.testing._crds import permissive_crd
 from tests.e2e.kube.conftest import CRDS, GROUP, Things, process
 from tests.e2e.prometheus import ALERTS, DOCS, JOSDK, program, prometheus, promtool
 from tests.support import ROOT
 from tests.support.client import Api, eventually
+from tests.support.internals import permissive_crd
 
 HANDLERS = f"""
 import opkit, prometheus_client

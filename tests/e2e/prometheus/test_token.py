@@ -10,12 +10,11 @@ import urllib.request
 import pytest
 import yaml
 
-from opkit.testing._crds import permissive_crd
-from opkit.testing._ports import free_port
 from tests.e2e import requirements
 from tests.e2e.kube.conftest import process
 from tests.e2e.kube.installation import Installed, Site
 from tests.support.client import eventually, unique
+from tests.support.internals import free_port, permissive_crd
 
 from . import prometheus
 

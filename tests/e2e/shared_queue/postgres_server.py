@@ -15,10 +15,10 @@ import tempfile
 import time
 from pathlib import Path
 
-from opkit.testing._ports import free_port
 from tests.e2e.prepare import installed_pgbouncer, installed_postgres
 from tests.e2e.requirements import unpacked
 from tests.support.client import eventually
+from tests.support.internals import free_port
 
 PASSWORD = "nobody-may-see"
 

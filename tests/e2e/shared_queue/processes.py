@@ -10,10 +10,10 @@ import urllib.request
 import pytest
 
 from opkit.testing import EmbeddedCluster
-from opkit.testing._ports import free_port
 from tests.e2e.shared_queue.postgres_server import postgres_server
 from tests.e2e.shared_queue.redis_server import RedisServer, redis_server
 from tests.support.client import Api, eventually
+from tests.support.internals import free_port
 
 CONFIGMAPS = "/api/v1/namespaces/default/configmaps"
 

@@ -14,9 +14,9 @@ import redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
-from opkit.testing._ports import free_port
 from tests.e2e.requirements import unpacked
 from tests.support.client import eventually
+from tests.support.internals import free_port
 
 
 def program():

@@ -6,8 +6,8 @@ import json
 import pytest
 from click.testing import CliRunner
 
+from opkit import Trigger
 from opkit._cli import main
-from opkit._core.reconcile.triggers import Trigger
 from opkit.shared_queue import from_url
 from opkit.testing._conformance.backends import AUDIT, HOUR, WEB, entry
 from tests.e2e.shared_queue.redis_server import redis_server

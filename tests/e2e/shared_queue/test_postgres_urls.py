@@ -11,8 +11,8 @@ from opkit._sharedqueue.backends.postgres import session
 from opkit._sharedqueue.backends.postgres import url as postgres_url
 from opkit.shared_queue import Completion, QueueBackendError, from_url
 from opkit.testing._conformance.backends import entry, take, uids_of
-from opkit.testing._ports import free_port
 from tests.e2e.shared_queue.postgres_server import PASSWORD, postgres_server
+from tests.support.internals import free_port
 
 pytestmark = pytest.mark.full
 

@@ -9,10 +9,10 @@ import urllib.request
 
 import pytest
 
-from opkit.testing._ports import free_port
 from tests.e2e.shared_queue.postgres_server import postgres_server
 from tests.e2e.shared_queue.redis_server import redis_server
 from tests.support.client import eventually
+from tests.support.internals import free_port
 
 pytestmark = pytest.mark.full
 

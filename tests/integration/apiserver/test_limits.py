@@ -10,7 +10,7 @@ import sys
 import pytest
 
 from opkit._files import limits
-from opkit.testing._embedded import EmbeddedCluster
+from opkit.testing import EmbeddedCluster
 from tests.support.client import APPLY, JSON, JSON_PATCH, MERGE, Api
 
 SCHEMA = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}

@@ -7,7 +7,7 @@ import urllib.parse
 
 import pytest
 
-from opkit.testing._embedded import EmbeddedCluster
+from opkit.testing import EmbeddedCluster
 
 WHERE = "/api/v1/namespaces/default/configmaps"
 

@@ -10,7 +10,7 @@ import sys
 
 import yaml
 
-from opkit.testing._kube import KubeServer
+from opkit.testing import KubeServer
 from tests.support.client import Api
 
 from .verdicts import FOLDER, PROJECTS, Bench, Projects, load, schemas_of

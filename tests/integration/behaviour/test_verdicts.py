@@ -2,7 +2,7 @@
 
 import pytest
 
-from opkit.testing._embedded import EmbeddedCluster
+from opkit.testing import EmbeddedCluster
 
 from .verdicts import FOLDER, Bench, load, same, schemas_of
 

@@ -7,7 +7,7 @@ import sys
 import pytest
 import yaml
 
-from opkit.testing._embedded import EmbeddedCluster
+from opkit.testing import EmbeddedCluster
 
 HANDLERS = "import opkit\n@opkit.reconcile('v1', 'namespaces')\nasync def go(namespace): ...\n"
 

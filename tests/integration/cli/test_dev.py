@@ -13,9 +13,9 @@ from pathlib import Path
 import pytest
 import yaml
 
-from opkit.testing._crds import permissive_crd
-from opkit.testing._embedded import EmbeddedCluster
+from opkit.testing import EmbeddedCluster
 from tests.support.client import Api, eventually
+from tests.support.internals import permissive_crd
 
 HANDLERS = """
 from pydantic import BaseModel

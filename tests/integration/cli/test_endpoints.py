@@ -10,9 +10,9 @@ import urllib.request
 
 import pytest
 
-from opkit.testing._embedded import EmbeddedCluster
-from opkit.testing._ports import free_port
+from opkit.testing import EmbeddedCluster
 from tests.support.client import eventually
+from tests.support.internals import free_port
 
 HANDLERS = """
 import datetime, os

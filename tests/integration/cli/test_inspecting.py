@@ -9,7 +9,7 @@ import sys
 import pytest
 import yaml
 
-from opkit.testing._embedded import EmbeddedCluster
+from opkit.testing import EmbeddedCluster
 
 HANDLERS = "\nimport opkit\n@opkit.reconcile('v1', 'configmaps')\ndef keep(body): ...\n"
 

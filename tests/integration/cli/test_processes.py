@@ -14,7 +14,7 @@ import urllib.request
 
 import pytest
 
-from opkit.testing._embedded import EmbeddedCluster
+from opkit.testing import EmbeddedCluster
 from tests.support.client import Api, eventually
 
 HANDLERS = """

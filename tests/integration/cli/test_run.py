@@ -13,7 +13,7 @@ import time
 import pytest
 import yaml
 
-from opkit.testing._ports import free_port
+from tests.support.internals import free_port
 
 HANDLERS = """
 import logging

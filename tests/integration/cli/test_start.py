@@ -7,7 +7,7 @@ import threading
 
 import pytest
 
-from opkit.testing._embedded import EmbeddedCluster
+from opkit.testing import EmbeddedCluster
 
 HANDLERS = """
 import opkit

@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from opkit.testing._embedded import EmbeddedCluster
+from opkit.testing import EmbeddedCluster
 from tests.integration.cli.test_processes import manifests, running
 from tests.integration.cli.test_webhook_server import FILES, PATH, WEBHOOKS
 from tests.support import ROOT

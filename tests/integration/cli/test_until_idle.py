@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from opkit.testing._embedded import EmbeddedCluster
+from opkit.testing import EmbeddedCluster
 from tests.integration.cli.test_run import DEFINITION
 
 HANDLER = """

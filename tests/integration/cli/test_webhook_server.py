@@ -10,7 +10,7 @@ import time
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from opkit.testing._embedded import EmbeddedCluster
+from opkit.testing import EmbeddedCluster
 from tests.support.client import Api, eventually
 from tests.support.webhook_process import AUTO, WebhookProcess
 

@@ -9,8 +9,8 @@ from asyncio.selector_events import _SelectorSocketTransport
 import kopf
 import pytest
 
+from opkit import Resource
 from opkit._core.api.protocol import WatchScope
-from opkit._core.api.resource import Resource
 from opkit.errors import Unreachable
 from tests.integration.client.scripted import ScriptedServer, event, json_answer, pause, stream
 from tests.support.fault_proxy import FaultProxy

@@ -9,9 +9,9 @@ import aiohttp
 import kopf
 import pytest
 
+from opkit import Resource
 from opkit._client.injected.clients import make_client
 from opkit._client.remote import RemoteCluster
-from opkit._core.api.resource import Resource
 from opkit.errors import ApiError, Forbidden, not_leading
 from tests.integration.client.scripted import ScriptedServer, json_answer, pause, stream
 from tests.integration.client.test_clients import Source

@@ -20,12 +20,12 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from kubernetes.client import CoreV1Api
 
+from opkit import Resource
 from opkit._client import connection
 from opkit._client.auth import logins
 from opkit._client.auth.proxies import ignored_proxy_hint
 from opkit._client.injected.clients import close_clients, make_client
 from opkit._client.remote import RemoteCluster
-from opkit._core.api.resource import Resource
 from opkit.errors import Unreachable
 from tests.integration.client.scripted import ScriptedServer, pod_list
 

@@ -9,15 +9,14 @@ import random
 import kopf
 import pytest
 
-from opkit._apiserver.cluster import SimulatedCluster
-from opkit._apiserver.store import ClusterStore
+from opkit import Resource
 from opkit._client.listing import ListDecoder
 from opkit._client.remote import RemoteCluster
 from opkit._core.api.protocol import Mark, WatchScope
-from opkit._core.api.resource import Resource
 from opkit.testing import EmbeddedCluster
 from tests.integration.client.scripted import ScriptedServer, event, pod_list, stream
 from tests.support.client import Api
+from tests.support.internals import ClusterStore, SimulatedCluster
 
 MAPS = Resource("", "v1", "configmaps", kind="ConfigMap")
 

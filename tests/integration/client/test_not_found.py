@@ -7,8 +7,8 @@ import pytest
 import opkit
 from opkit._core.api.resource import ResourceSelector
 from opkit._leaderelection.leader_state import LeaderState
-from opkit._runtime.observers.observer import Observer
 from opkit._runtime.writer.writer import Writer
+from opkit.observer import Observer
 from tests.integration.client.scripted import ScriptedServer, json_answer, status_answer
 
 SERVED = {"a.io": ["routes", "widgets"], "b.io": ["routes"]}

@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
+from opkit import Resource
 from opkit._client.permissions import with_rbac_hint
-from opkit._core.api.resource import Resource
 from opkit.errors import ApiError, Forbidden
 from tests.integration.client.scripted import ScriptedServer, status_answer
 

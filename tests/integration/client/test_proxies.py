@@ -6,10 +6,10 @@ import kopf
 import pytest
 import yaml
 
+from opkit import Resource
 from opkit._client.auth import kubeconfig, logins
 from opkit._client.auth.proxies import checked_proxy, proxy_of_environment
 from opkit._client.remote import RemoteCluster
-from opkit._core.api.resource import Resource
 from opkit.errors import CredentialsError
 from tests.integration.client.scripted import ScriptedServer, json_answer
 

@@ -16,12 +16,13 @@ import kopf
 import pytest
 import yaml
 
+from opkit import Resource
 from opkit._client import connection
 from opkit._client.auth import logins
 from opkit._client.remote import RemoteCluster
 from opkit._client.transport import kopf_adapter
 from opkit._core.api.protocol import Mark, WatchScope
-from opkit._core.api.resource import Resource, ResourceSelector
+from opkit._core.api.resource import ResourceSelector
 from opkit.errors import ApiError, CredentialsError, NotFound, TooManyRequests, Unreachable
 from opkit.settings import Settings
 from tests.integration.client.scripted import (

@@ -7,7 +7,7 @@ import aiohttp.web
 import kopf
 import pytest
 
-from opkit._core.api.resource import Resource
+from opkit import Resource
 from opkit.errors import ApiError
 from tests.integration.client.scripted import ScriptedServer, json_answer, status_answer
 

@@ -8,7 +8,7 @@ import aiohttp.web
 import pytest
 
 import opkit
-from opkit._core.api.resource import Resource
+from opkit import Resource
 from opkit.errors import ApiError
 from tests.integration.client.scripted import ScriptedServer, json_answer, pause, stream
 

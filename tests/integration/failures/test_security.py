@@ -18,20 +18,18 @@ import kopf
 import pytest
 
 import opkit
+from opkit import Resource
 from opkit._apiserver.http.server import ApiServer
 from opkit._apiserver.http.state import StateSaver
-from opkit._apiserver.store import ClusterStore
 from opkit._client.auth import kubeconfig
 from opkit._client.injected import clients
-from opkit._core.api.resource import Resource
 from opkit._endpoints import health
 from opkit._endpoints.server.address import Address, parse_address, parse_url
 from opkit._endpoints.server.listeners import group_by_address, opened
 from opkit._endpoints.server.routes import HttpEndpoint
 from opkit._registry.loader import load
-from opkit.testing import FakeEventInjector
-from opkit.testing._kube import KubeServer
-from opkit.testing._ports import free_port
+from opkit.testing import FakeEventInjector, KubeServer
+from tests.support.internals import ClusterStore, free_port
 
 PACKAGE = Path(opkit.__file__).parent
 TOKEN = "t0ken-that-nobody-may-see"

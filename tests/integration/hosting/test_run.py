@@ -7,10 +7,10 @@ import kopf
 import pytest
 
 import opkit
-from opkit.testing._ports import free_port
 from tests.integration.cli.test_run import run
 from tests.integration.hosting.conftest import ELECTED, WIDGETS, http
 from tests.support.client import eventually
+from tests.support.internals import free_port
 
 CREATE = """
 @kopf.on.create(*WIDGETS)

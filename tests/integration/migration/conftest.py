@@ -5,7 +5,7 @@ import logging
 import kubernetes
 import pytest
 
-from opkit.testing._embedded import EmbeddedCluster
+from opkit.testing import EmbeddedCluster
 
 DEFINITION = """
 apiVersion: apiextensions.k8s.io/v1

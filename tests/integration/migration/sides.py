@@ -17,9 +17,9 @@ import kubernetes
 from kopf._cogs.structs.credentials import Vault
 
 import opkit
+from opkit import Body
 from opkit._apiserver.storage.watchers import Selection
 from opkit._apiserver.writes.options import DeleteOptions, Options
-from opkit._core.api.body import Body
 
 CONFIG_MAPS, EVENTS = ("", "v1", "configmaps"), ("", "v1", "events")
 

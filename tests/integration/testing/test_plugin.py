@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from opkit.testing._crds import permissive_crd
+from tests.support.internals import permissive_crd
 
 pytest_plugins = ["pytester"]
 

@@ -6,7 +6,7 @@ import socket
 import pytest
 
 from opkit.testing import _ports
-from opkit.testing._ports import free_port
+from tests.support.internals import free_port
 
 
 @pytest.fixture

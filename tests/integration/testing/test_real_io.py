@@ -18,8 +18,8 @@ import pytest
 import opkit
 from opkit.errors import OpkitError
 from opkit.testing import NotSettled
-from opkit.testing._ports import free_port
 from tests.support.client import eventually
+from tests.support.internals import free_port
 
 SHOPS = "shops.v1.example.com"
 

@@ -9,7 +9,7 @@ import yaml
 
 import opkit
 from opkit._generate.manifests.manifests import MARK
-from opkit.testing._crds import permissive_crd
+from tests.support.internals import permissive_crd
 
 pytestmark = pytest.mark.rule("18.11")
 

@@ -5,7 +5,7 @@ import json
 import pytest
 import yaml
 
-from opkit.testing._crds import permissive_crd
+from tests.support.internals import permissive_crd
 
 KOPF = """
 import kopf

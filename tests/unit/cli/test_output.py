@@ -9,7 +9,7 @@ import opkit
 from opkit._apiserver.http.manifests import ManifestError, load
 from opkit._cli import logs, status_client
 from opkit._cli.summary import Summary
-from opkit._core.reconcile.report import Call
+from opkit.observer import Call
 
 UNSAFE, ESCAPED = "é\x1b[2J\r\x9b\u202e", r"é\x1b[2J\r\x9b\u202e"
 

@@ -8,10 +8,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from opkit import Resource
 from opkit._client import listing
 from opkit._client.remote import RemoteCluster
 from opkit._core.api.protocol import Mark, WatchScope
-from opkit._core.api.resource import Resource
 from opkit._runtime.cache.store import Store
 from opkit.errors import ApiError
 from tests.support.sizes import cases

@@ -5,11 +5,12 @@ import dataclasses
 
 import pytest
 
+from opkit import Resource
 from opkit._client.discovery import Discovery, GroupResources
 from opkit._core.api.protocol import Lookups, Mark
-from opkit._core.api.resource import Resource, ResourceSelector
+from opkit._core.api.resource import ResourceSelector
 from opkit.errors import ApiError, Forbidden, NotFound, Unreachable
-from opkit.testing._virtual_time import VirtualLoop
+from tests.support.internals import VirtualLoop
 
 VERBS = frozenset({"list", "watch", "get"})
 CRDS = Resource("apiextensions.k8s.io", "v1", "customresourcedefinitions", namespaced=False, verbs=VERBS)

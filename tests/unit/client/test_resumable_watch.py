@@ -4,7 +4,7 @@ import pytest
 
 from opkit._client.resumable_watch import resumable_watch
 from opkit.errors import ApiError
-from opkit.testing._virtual_time import VirtualLoop
+from tests.support.internals import VirtualLoop
 from tests.unit.runtime.cache.test_reflector import SCOPE, ScriptedCluster, listing
 
 

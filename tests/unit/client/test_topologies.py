@@ -4,9 +4,10 @@ import asyncio
 
 import pytest
 
+from opkit import Resource
 from opkit._client.discovery import Discovery
 from opkit._core.api.protocol import Mark
-from opkit._core.api.resource import Resource, ResourceSelector
+from opkit._core.api.resource import ResourceSelector
 from opkit.errors import ApiError, Forbidden, NotFound, Unreachable
 
 VERBS = frozenset({"list", "watch", "get"})

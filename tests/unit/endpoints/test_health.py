@@ -10,15 +10,13 @@ import pytest
 from aiohttp.test_utils import make_mocked_request
 
 import opkit
-from opkit._apiserver.cluster import SimulatedCluster
-from opkit._apiserver.store import ClusterStore
 from opkit._cli.supervisor import merging
 from opkit._core.api.marks import SHARD_MAP_ANNOTATION
 from opkit._endpoints import health
 from opkit._endpoints.health import Phase, readiness
 from opkit._leaderelection import lease_metadata
 from opkit.testing import FakeEventInjector
-from opkit.testing._virtual_time import VirtualLoop
+from tests.support.internals import ClusterStore, SimulatedCluster, VirtualLoop
 
 
 @pytest.fixture

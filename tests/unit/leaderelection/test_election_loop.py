@@ -8,8 +8,6 @@ import random
 
 import pytest
 
-from opkit._apiserver.cluster import SimulatedCluster
-from opkit._apiserver.store import ClusterStore
 from opkit._core.api.protocol import EventType
 from opkit._leaderelection.election_loop import ElectionLoop, LeaseClient
 from opkit._leaderelection.elector import ElectionState, ElectionTimings
@@ -17,7 +15,7 @@ from opkit._leaderelection.lease_lock import LeaseLock
 from opkit._leaderelection.permissions import review
 from opkit.errors import ApiError, StartupError
 from opkit.testing._process import VirtualClock
-from opkit.testing._virtual_time import VirtualLoop
+from tests.support.internals import ClusterStore, SimulatedCluster, VirtualLoop
 
 TIMES = ElectionTimings()
 START = datetime.datetime(2026, 1, 1, tzinfo=datetime.UTC)

@@ -5,11 +5,9 @@ import random
 
 import pytest
 
-from opkit._apiserver.cluster import SimulatedCluster
-from opkit._apiserver.store import ClusterStore
 from opkit._leaderelection.fence_check import LEASES, refusal
 from opkit._leaderelection.record import empty_lease
-from opkit.testing._virtual_time import VirtualLoop
+from tests.support.internals import ClusterStore, SimulatedCluster, VirtualLoop
 
 REFUSED = "leases \"web\" is forbidden: ValidatingAdmissionPolicy 'opkit-fence.default.web' with binding denied request"
 

@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from opkit._leaderelection.pod_identity import PodIdentity
+from opkit import PodIdentity
 
 
 @pytest.mark.parametrize(

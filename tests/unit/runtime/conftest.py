@@ -6,7 +6,7 @@ import contextlib
 import pytest
 
 import opkit
-from opkit.testing._virtual_time import VirtualLoop
+from tests.support.internals import VirtualLoop
 from tests.unit.leaderelection.operators.test_ring import sharded
 from tests.unit.sharedqueue.group import Group
 

@@ -9,8 +9,8 @@ import types
 import pytest
 
 import opkit
-from opkit._apiserver.cluster import SimulatedCluster
 from opkit._apiserver.faults import Fault
+from tests.support.internals import SimulatedCluster
 
 GROUP = "example.com"
 CRD = ("customresourcedefinitions", "widgets.example.com")

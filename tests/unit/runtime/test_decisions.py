@@ -5,8 +5,7 @@ import asyncio
 import pytest
 
 import opkit
-from opkit import ReconcileStrategy, Settings
-from opkit._core.reconcile.retry import Retry
+from opkit import ReconcileStrategy, Retry, Settings
 
 STEADY = Settings(retry=Retry(jitter=0))
 

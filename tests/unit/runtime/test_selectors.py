@@ -3,8 +3,8 @@
 import pytest
 
 import opkit
-from opkit._apiserver.cluster import SimulatedCluster
-from opkit._core.config.settings import ConflictStrategy, OnLeave, WatchStrategy
+from opkit import ConflictStrategy, OnLeave, WatchStrategy
+from tests.support.internals import SimulatedCluster
 
 WIDGETS = ("example.com", "v1", "widgets")
 BOTH = pytest.mark.parametrize("strategy", list(WatchStrategy), ids=str)

@@ -6,13 +6,10 @@ import copy
 import random
 import weakref
 
-from opkit import Settings
-from opkit._core.config.settings import Role
+from opkit import Role, Settings
 from opkit._sharedqueue.backends.memory import Data, MemoryBackend
 from opkit.testing import FakeEventInjector
-from opkit.testing._connection import ProcessConnection
-from opkit.testing._gates import Gates
-from opkit.testing._process import Process
+from tests.support.internals import Gates, Process, ProcessConnection
 
 _OWNER = contextvars.ContextVar("owner", default=None)
 

@@ -5,8 +5,7 @@ import asyncio
 import pytest
 
 import opkit
-from opkit import Registry
-from opkit._core.config.settings import Role
+from opkit import Registry, Role
 from opkit._core.timing.clock import LoopClock
 from opkit._endpoints.health import readiness
 from opkit._sharedqueue.outbox import CompletionBuffer

@@ -6,10 +6,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from opkit._core.reconcile.triggers import Trigger
-from opkit._sharedqueue.backend import Claim, ClaimResult, Completion, Entry
+from opkit import Trigger
 from opkit._sharedqueue.backends.encoding import from_text, to_text
-from opkit._workqueue.requests import Request
+from opkit.queue import Request
+from opkit.shared_queue import Claim, ClaimResult, Completion, Entry
 
 numbers = st.integers(1, 2**53)
 names = st.text(min_size=1).filter(lambda name: name.isprintable() or name.isascii())

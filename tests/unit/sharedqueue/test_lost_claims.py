@@ -6,8 +6,7 @@ import contextlib
 import pytest
 
 import opkit
-from opkit import Registry
-from opkit._core.config.settings import Role
+from opkit import Registry, Role
 from tests.unit.sharedqueue.group import Group, settings
 
 pytestmark = pytest.mark.rule("19.11")

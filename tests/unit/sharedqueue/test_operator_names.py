@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from opkit._core.config.settings import Role
+from opkit import Role
 from opkit._sharedqueue.backends.memory import MemoryBackend
 from tests.unit.sharedqueue.group import Group, add, settings
 

@@ -6,8 +6,7 @@ import unittest.mock
 import pytest
 
 import opkit
-from opkit import Registry, Retry
-from opkit._core.config.settings import Role
+from opkit import Registry, Retry, Role
 from opkit._endpoints.health import Phase, check, readiness
 from opkit._endpoints.trigger_server import trigger
 from tests.unit.sharedqueue.group import Group, add, settings

@@ -5,8 +5,7 @@ import asyncio
 import pytest
 
 import opkit
-from opkit import Registry
-from opkit._core.config.settings import Role
+from opkit import Registry, Role
 from opkit._endpoints.metrics.collector import metrics_of
 from opkit._endpoints.metrics.samples import read
 from opkit._sharedqueue.backends.memory import MemoryBackend

@@ -5,7 +5,7 @@ import datetime
 import pytest
 
 import opkit
-from opkit.testing._replicas.group import Overlap
+from opkit.testing import Overlap
 from opkit.testing._usage import REQUESTS
 
 WEBAPPS = ("example.com", "v1", "webapps")

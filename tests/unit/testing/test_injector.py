@@ -17,11 +17,11 @@ import pytest
 
 import opkit
 from opkit import Settings, Trigger
-from opkit.testing import FakeEventInjector
-from opkit.testing._failures import LeftRunning, NotSettled, RuntimeFailed
+from opkit.testing import Endless, FakeEventInjector, NotSettled
+from opkit.testing._failures import LeftRunning, RuntimeFailed
 from opkit.testing._references import UnknownResource
-from opkit.testing._virtual_time import Endless, RealSleep
 from tests.support import ROOT
+from tests.support.internals import RealSleep
 from tests.support.sizes import SEED, cases
 
 

@@ -11,8 +11,7 @@ import random
 import pytest
 
 import opkit
-from opkit import Settings
-from opkit._core.reconcile.retry import Retry
+from opkit import Retry, Settings
 from opkit.testing import FakeEventInjector
 from tests.support.sizes import seeds
 

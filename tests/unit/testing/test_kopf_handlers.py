@@ -11,7 +11,7 @@ import opkit
 from opkit.errors import StartupError
 from opkit.testing import FakeEventInjector, NotSettled, Overlap, disturb
 from opkit.testing._usage import REQUESTS
-from opkit.testing._virtual_time import RealSleep
+from tests.support.internals import RealSleep
 from tests.support.sizes import cases, seeds
 
 LIFECYCLE = """

@@ -5,7 +5,7 @@ import pytest
 import opkit
 from opkit._crd.placeholders import as_placeholder
 from opkit._kubemodel.builtin_resources import BUILTIN_RESOURCES
-from opkit.testing._crds import permissive_crd
+from tests.support.internals import permissive_crd
 
 SHOPS = "shops.v1.example.com"
 DRIVER = {"apiVersion": "storage.k8s.io/v1", "kind": "CSIDriver", "metadata": {"name": "disks"}, "spec": {"a": 1}}

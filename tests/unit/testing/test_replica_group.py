@@ -5,10 +5,8 @@ import asyncio
 import pytest
 
 import opkit
-from opkit.testing import ReplicaGroup
-from opkit.testing._failures import NotSettled
-from opkit.testing._replicas.group import Overlap
-from opkit.testing._virtual_time import RealSleep
+from opkit.testing import NotSettled, Overlap, ReplicaGroup
+from tests.support.internals import RealSleep
 from tests.support.sizes import cases
 
 WEBAPPS = ("example.com", "v1", "webapps")

@@ -8,14 +8,12 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from opkit._core.config.settings import ConflictStrategy
-from opkit._core.reconcile.triggers import Trigger
+from opkit import ConflictStrategy, Trigger
 from opkit._core.timing.clock import LoopClock
 from opkit._leaderelection.leader_state import LeaderState
 from opkit._workqueue.coordinator import ControllerQueue, Coordinator
-from opkit._workqueue.queue import Added, InMemoryQueue
-from opkit._workqueue.requests import Request
-from opkit.testing._virtual_time import VirtualLoop
+from opkit.queue import Added, InMemoryQueue, Request
+from tests.support.internals import VirtualLoop
 from tests.support.sizes import cases
 
 MODIFIED = frozenset({Trigger.MODIFIED})

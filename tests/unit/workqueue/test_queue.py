@@ -7,9 +7,8 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
-from opkit._core.reconcile.triggers import Trigger
-from opkit._workqueue.queue import Added, InMemoryQueue
-from opkit._workqueue.requests import Request
+from opkit import Trigger
+from opkit.queue import Added, InMemoryQueue, Request
 from tests.support.sizes import cases
 
 KEYS = st.sampled_from("abcde")

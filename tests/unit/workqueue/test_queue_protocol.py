@@ -3,8 +3,7 @@
 import pytest
 
 import opkit
-from opkit._workqueue.queue import Added, InMemoryQueue
-from opkit._workqueue.requests import merge
+from opkit.queue import Added, InMemoryQueue, merge
 from opkit.testing import QueueConformance
 
 

@@ -4,8 +4,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from opkit._core.reconcile.triggers import Trigger
-from opkit._workqueue.requests import CHANGES, Request, merge
+from opkit import Trigger
+from opkit._workqueue.requests import CHANGES
+from opkit.queue import Request, merge
 
 ADDED, MODIFIED, RESYNC, REQUEUE, RETRY, MANUAL = (
     Trigger.ADDED,

@@ -15,7 +15,7 @@ import urllib.request
 
 from opkit._apiserver.kinds.builtin_kinds import builtin_kinds
 from opkit._kubemodel.types import go_name
-from opkit.testing._kube import KubeServer
+from opkit.testing import KubeServer
 from tests.e2e.requirements import cached
 from tests.support import ROOT
 

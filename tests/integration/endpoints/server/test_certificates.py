@@ -7,7 +7,7 @@ import pytest
 
 from opkit._endpoints.server.certificates import Certificates, reads
 from opkit._endpoints.server.listeners import Unavailable, group_by_address, opened
-from opkit.testing._virtual_time import VirtualLoop
+from tests.support.internals import VirtualLoop
 
 
 def shown(address):

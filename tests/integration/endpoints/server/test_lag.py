@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from opkit._endpoints.server.lag import LagMeter
-from opkit.testing._virtual_time import VirtualLoop
+from tests.support.internals import VirtualLoop
 
 
 def test_lag_meter_runs_until_its_last_user_exits_and_peaks_decay():

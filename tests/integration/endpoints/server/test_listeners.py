@@ -14,7 +14,7 @@ from opkit._endpoints.server.address import Address
 from opkit._endpoints.server.lag import meter
 from opkit._endpoints.server.listeners import Unavailable, group_by_address, opened
 from opkit._endpoints.server.routes import HttpEndpoint, RouteGroup
-from opkit.testing._ports import free_port
+from tests.support.internals import free_port
 
 
 async def request(address, path, method="GET"):

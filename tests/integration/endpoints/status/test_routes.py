@@ -10,8 +10,6 @@ import aiohttp
 import pytest
 
 import opkit
-from opkit._apiserver.cluster import SimulatedCluster
-from opkit._apiserver.store import ClusterStore
 from opkit._endpoints.server import listeners
 from opkit._endpoints.server.address import Address
 from opkit._endpoints.server.listeners import group_by_address, opened
@@ -21,6 +19,7 @@ from opkit._endpoints.status import routes as module
 from opkit._endpoints.status.authentication import Authenticator
 from opkit._endpoints.status.routes import PATHS, route_group
 from opkit._endpoints.status.state import OperatorStatus
+from tests.support.internals import ClusterStore, SimulatedCluster
 
 SECRET = "c2VjcmV0LXRoYXQtbm9ib2R5LW1heS1zZWU="
 

@@ -13,9 +13,7 @@ import aiohttp
 import pytest
 
 import opkit
-from opkit._apiserver.cluster import SimulatedCluster
-from opkit._apiserver.store import ClusterStore
-from opkit._core.api.resource import Resource
+from opkit import Resource
 from opkit._core.timing.clock import time_of_day
 from opkit._endpoints.metrics.samples import read
 from opkit._endpoints.metrics.values import value_of
@@ -23,6 +21,7 @@ from opkit._endpoints.server.address import Address
 from opkit._endpoints.server.listeners import group_by_address, opened
 from opkit._endpoints.server.routes import HttpEndpoint
 from opkit._endpoints.webhooks.routes import MAX_BODY, route_group
+from tests.support.internals import ClusterStore, SimulatedCluster
 
 PATH = "/validate/check.example.com"
 CONVERT = "/convert/widgets.example.com"

@@ -10,8 +10,7 @@ import threading
 import pytest
 
 import opkit
-from opkit._apiserver.cluster import SimulatedCluster
-from opkit._apiserver.store import ClusterStore
+from tests.support.internals import ClusterStore, SimulatedCluster
 
 pytestmark = pytest.mark.rule("5.11")
 

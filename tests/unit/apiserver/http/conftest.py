@@ -6,7 +6,7 @@ import random
 import pytest
 
 from opkit._apiserver.store import ClusterStore
-from opkit.testing._embedded import EmbeddedCluster
+from opkit.testing import EmbeddedCluster
 
 DEFINITION = """
 apiVersion: apiextensions.k8s.io/v1

@@ -3,7 +3,7 @@
 import pytest
 
 import opkit
-from opkit._core.config.settings import LeaderElectionMode
+from opkit import LeaderElectionMode
 from opkit._generate.deployment_options.table import LEASE_NAMESPACE
 from opkit._generate.rbac.rules import missing_rule_messages, rules_for
 from opkit._generate.rbac.usage import Usage

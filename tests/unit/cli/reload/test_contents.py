@@ -8,11 +8,10 @@ import random
 import pytest
 
 from opkit._apiserver.http.manifests import ManifestError
-from opkit._apiserver.store import ClusterStore
 from opkit._cli.embedded_webhooks import WebhookClient
 from opkit._cli.reload.contents import ManifestApplier
 from opkit._crd.placeholders import as_placeholder, is_placeholder, permissive_version
-from opkit.testing._crds import permissive_crd
+from tests.support.internals import ClusterStore, permissive_crd
 
 
 @pytest.fixture

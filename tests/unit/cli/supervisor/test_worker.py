@@ -4,9 +4,9 @@ import os
 
 import pytest
 
+from opkit import LeaderElectionMode
 from opkit._cli.supervisor.membership import VARIABLE, current_worker
 from opkit._cli.supervisor.worker import WorkerInfo
-from opkit._core.config.settings import LeaderElectionMode
 
 MEMBER = WorkerInfo(2, "here/2", 5, 6, 8090)
 

@@ -2,7 +2,8 @@
 
 import pytest
 
-from opkit._core.api.resource import Resource, ResourceSelector
+from opkit import Resource
+from opkit._core.api.resource import ResourceSelector
 
 WEBAPPS = Resource("example.com", "v1", "webapps", kind="WebApp", singular="webapp", shortcuts=frozenset({"wa"}))
 PODS = Resource("", "v1", "pods", kind="Pod", singular="pod", shortcuts=frozenset({"po"}))

@@ -3,7 +3,7 @@
 import pytest
 
 import opkit
-from opkit._core.config.settings import WatchStrategy
+from opkit import WatchStrategy
 from opkit._runtime.cache.store import Store
 from tests.unit.endpoints.status.conftest import WIDGETS
 

@@ -8,10 +8,9 @@ import types
 
 import pytest
 
-from opkit._apiserver.cluster import SimulatedCluster
-from opkit._apiserver.store import ClusterStore
 from opkit._endpoints.status.token_review import ReviewCache, Reviewer
 from opkit.errors import Unreachable
+from tests.support.internals import ClusterStore, SimulatedCluster
 
 
 class Server:

@@ -3,9 +3,9 @@
 import pytest
 
 import opkit
+from opkit import WatchStrategy
 from opkit._cli.explain import _text_lines
 from opkit._cli.status import status_sections
-from opkit._core.config.settings import WatchStrategy
 from tests.unit.endpoints.status.conftest import WIDGETS
 
 pytestmark = pytest.mark.rule("8.14")

@@ -10,7 +10,7 @@ import opkit
 from opkit._apiserver.storage.shards import Sharding
 from opkit._endpoints.metrics.samples import read
 from opkit._endpoints.status.explain import UnknownObject, explain_object
-from opkit.testing._replicas.random_faults import disturb
+from opkit.testing import disturb
 from tests.support.sizes import cases
 from tests.unit.leaderelection.operators.test_randomized import copy_of, operator
 from tests.unit.leaderelection.operators.test_ring import (

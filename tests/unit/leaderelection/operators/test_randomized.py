@@ -6,7 +6,7 @@ import itertools
 import pytest
 
 import opkit
-from opkit.testing._replicas.random_faults import disturb
+from opkit.testing import disturb
 from tests.support.sizes import cases
 
 WEBAPPS = ("example.com", "v1", "webapps")

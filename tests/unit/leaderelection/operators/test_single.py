@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 import opkit
-from opkit._apiserver.cluster import SimulatedCluster
 from opkit.errors import LeadershipLost, StartupError
+from tests.support.internals import SimulatedCluster
 
 WEBAPPS = ("example.com", "v1", "webapps")
 SHOP = ("webapps", "shop")

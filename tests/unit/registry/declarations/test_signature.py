@@ -5,7 +5,8 @@ import functools
 import pytest
 
 from opkit._registry.declarations.signature import HandlerRole, filter_problems, is_async, read_signature, source_of
-from opkit._registry.predicates.expressions import FilterKind, FunctionFilter
+from opkit._registry.predicates.expressions import FunctionFilter
+from opkit.filter import FilterKind
 
 OBJECT = {"body", "spec", "meta", "status", "name", "namespace", "uid", "labels", "annotations", "resource"}
 RUN = {"patch", "attempt", "retry", "trigger", "requeue", "secondary", "cluster", "event", "stopping"}

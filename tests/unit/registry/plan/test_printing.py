@@ -8,8 +8,8 @@ import textwrap
 import pytest
 
 import opkit
+from opkit import Plan
 from opkit._registry.plan.parts import ControllerPlan
-from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.printing import short_path
 
 SOURCE = textwrap.dedent(

@@ -3,7 +3,7 @@
 import pytest
 
 import opkit
-from opkit._registry.predicates.expressions import FilterKind
+from opkit.filter import FilterKind
 
 DECORATORS = [opkit.filter.add, opkit.filter.update, opkit.filter.delete, opkit.filter.generic]
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from opkit._core.config.settings import ReconcileStrategy
+from opkit import ReconcileStrategy
 from opkit._registry.predicates.defaults import default_filter
 
 OURS = "example.com/cleanup"

@@ -6,7 +6,8 @@ import functools
 import pytest
 
 import opkit
-from opkit._registry.predicates.expressions import Filter, FilterKind, FunctionFilter
+from opkit._registry.predicates.expressions import FunctionFilter
+from opkit.filter import Filter, FilterKind
 
 KINDS = [FilterKind.ADD, FilterKind.UPDATE, FilterKind.DELETE, FilterKind.GENERIC]
 

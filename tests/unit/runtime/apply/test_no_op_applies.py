@@ -9,11 +9,10 @@ from decimal import Decimal
 import pytest
 
 import opkit
-from opkit._apiserver.cluster import SimulatedCluster
 from opkit._apiserver.writes.options import Options
 from opkit._client.injected.writes import parse_write
 from opkit._runtime.children.ownership import Ownership
-from opkit.testing._connection import ProcessConnection
+from tests.support.internals import ProcessConnection, SimulatedCluster
 
 APPS = ("example.com", "v1", "apps")
 APP = ("apps", "a")

@@ -8,8 +8,8 @@ import random
 
 import pytest
 
+from opkit import Resource
 from opkit._core.api.protocol import Mark, WatchScope
-from opkit._core.api.resource import Resource
 from opkit._core.timing.backoff import backoff
 from opkit._core.timing.clock import LoopClock
 from opkit._runtime.cache.reflector import Reflector

@@ -6,7 +6,7 @@ import itertools
 import pytest
 
 import opkit
-from opkit.testing._crds import permissive_crd
+from tests.support.internals import permissive_crd
 
 TENANTS = ("example.com", "v1", "tenants")
 STORAGE = {"accessModes": ["ReadWriteOnce"]}

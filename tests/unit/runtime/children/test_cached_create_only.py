@@ -6,7 +6,7 @@ import itertools
 import pytest
 
 import opkit
-from opkit.testing._connection import ProcessConnection
+from tests.support.internals import ProcessConnection
 
 pytestmark = pytest.mark.rule("13.13")
 

@@ -8,8 +8,7 @@ import pytest
 import opkit
 from opkit._runtime.sources.reader import SecondaryReader
 from opkit.testing import FakeEventInjector
-from opkit.testing._connection import ProcessConnection
-from opkit.testing._gates import Gates
+from tests.support.internals import Gates, ProcessConnection
 from tests.unit.sharedqueue.group import Member
 
 APPS = ("example.com", "v1", "apps")

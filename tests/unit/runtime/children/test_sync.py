@@ -11,7 +11,7 @@ import pytest
 from kubernetes import client
 
 import opkit
-from opkit.testing._crds import permissive_crd
+from tests.support.internals import permissive_crd
 from tests.support.sizes import seeds
 from tests.unit.sharedqueue.group import Group, settings
 

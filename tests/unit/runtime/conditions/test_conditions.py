@@ -4,10 +4,8 @@ import pytest
 
 import opkit
 from opkit.errors import ApiError
-from opkit.testing._connection import ProcessConnection
-from opkit.testing._gates import Gates
-from opkit.testing._process import Process
 from opkit.testing._recorder import Recorder
+from tests.support.internals import Gates, Process, ProcessConnection
 from tests.support.sizes import cases
 
 WEBAPPS = ("example.com", "v1", "webapps")

@@ -6,7 +6,7 @@ import kubernetes
 import pytest
 
 import opkit
-from opkit._core.config.settings import Role
+from opkit import Role
 from tests.unit.leaderelection.operators.test_ring import sharded
 from tests.unit.sharedqueue.group import Group
 

@@ -4,7 +4,8 @@ import asyncio
 
 import pytest
 
-from opkit._core.api.resource import Resource, TrackedResource
+from opkit import Resource
+from opkit._core.api.resource import TrackedResource
 from opkit._registry.plan.parts import Finalizer
 from opkit._runtime.resource import finalizers as finalizers_module
 from opkit._runtime.resource.finalizers import FinalizerResults, Finalizers

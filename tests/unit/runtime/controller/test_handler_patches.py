@@ -5,15 +5,14 @@ import types
 
 import pytest
 
-from opkit._core.api.resource import Resource, TrackedResource
-from opkit._core.reconcile.report import Outcome, Report, Subject
-from opkit._core.reconcile.retry import Retry
-from opkit._core.reconcile.triggers import Trigger
+from opkit import Resource, Retry, Trigger
+from opkit._core.api.resource import TrackedResource
 from opkit._runtime.controller.results import Results
 from opkit._runtime.scheduling.retry_policy import RetryPolicy
 from opkit._runtime.writer.kind_schemas import KindSchemas
-from opkit._workqueue.requests import Request
 from opkit.errors import ApiError, NotFound
+from opkit.observer import Outcome, Report, Subject
+from opkit.queue import Request
 
 WEBAPPS = Resource("example.com", "v1", "webapps")
 LATER = Resource("example.com", "v2", "webapps")

@@ -6,7 +6,7 @@ import copy
 import pytest
 
 import opkit
-from opkit._core.config.settings import Role
+from opkit import Role
 from opkit._runtime.writer.field_managers import finalizer_manager, managers_of_finalizer
 from opkit.settings import FinalizerSettings
 from tests.unit.sharedqueue.group import Group

@@ -5,8 +5,7 @@ import asyncio
 import pytest
 
 import opkit
-from opkit import Settings
-from opkit._core.reconcile.retry import Retry
+from opkit import Retry, Settings
 
 
 @pytest.fixture

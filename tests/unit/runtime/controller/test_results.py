@@ -9,8 +9,7 @@ import pytest
 import yaml
 
 import opkit
-from opkit import Settings, Trigger
-from opkit._core.reconcile.retry import Retry
+from opkit import Retry, Settings, Trigger
 
 STEADY = Retry(initial=1, factor=2, maximum=300, jitter=0)
 

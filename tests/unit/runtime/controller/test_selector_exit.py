@@ -5,7 +5,7 @@ import logging
 import pytest
 
 import opkit
-from opkit._apiserver.cluster import SimulatedCluster
+from tests.support.internals import SimulatedCluster
 
 WEBAPPS = ("example.com", "webapps")
 CRD = ("customresourcedefinitions", "webapps.example.com")

@@ -3,8 +3,7 @@
 import asyncio
 
 import opkit
-from opkit import Settings
-from opkit._core.config.settings import OnLeave
+from opkit import OnLeave, Settings
 
 OURS = "example.com/cleanup"
 

@@ -4,7 +4,7 @@ import pytest
 
 import opkit
 import opkit.shared_queue
-from opkit.testing._connection import ProcessConnection
+from tests.support.internals import ProcessConnection
 
 APPS = "apps.v1.example.com"
 PARTS = "parts.v1.example.com"

@@ -8,13 +8,12 @@ import pydantic
 import pytest
 
 import opkit
-from opkit._core.api.body import Body
-from opkit._core.api.resource import Resource
+from opkit import Body, Cluster, Resource
 from opkit._leaderelection.leader_state import LeaderState
-from opkit._runtime.handlers.cluster import Calls, Cluster
-from opkit._runtime.observers.observer import Observer
+from opkit._runtime.handlers.cluster import Calls
 from opkit._runtime.writer.writer import Writer
 from opkit.errors import ForgottenAwait
+from opkit.observer import Observer
 
 CONFIG = {"apiVersion": "v1", "kind": "ConfigMap"}
 

@@ -8,11 +8,10 @@ import threading
 import pytest
 
 import opkit
-from opkit import Settings
+from opkit import Settings, Stopping
 from opkit._registry.plan.parts import Handler
 from opkit._runtime.handlers.invoker import Invoker
 from opkit._runtime.handlers.run import Run, Source
-from opkit._runtime.handlers.values import Stopping
 from opkit._runtime.threads import Pool
 
 

@@ -10,17 +10,13 @@ import random
 import types
 
 import opkit
+from opkit import PodIdentity
 from opkit._apiserver.cluster import NOTHING_SENT, bookmark
 from opkit._apiserver.storage.watchers import Selection
-from opkit._apiserver.store import ClusterStore
 from opkit._core.api.protocol import Mark
-from opkit._leaderelection.pod_identity import PodIdentity
-from opkit._runtime.observers.observer import Observer
-from opkit.testing._connection import ProcessConnection
-from opkit.testing._gates import Gates
-from opkit.testing._process import Process
-from opkit.testing._virtual_time import VirtualLoop
+from opkit.observer import Observer
 from opkit.testing._wall_clock import START
+from tests.support.internals import ClusterStore, Gates, Process, ProcessConnection, VirtualLoop
 from tests.unit.runtime.invariants.handlers import CRD, PLAN, PLAN_CRD, WIDGETS, registry_of
 from tests.unit.runtime.invariants.oracle import Oracle
 

@@ -5,8 +5,8 @@ import types
 import pytest
 
 import opkit
+from opkit import Resource
 from opkit._core.api.protocol import WatchScope
-from opkit._core.api.resource import Resource
 from opkit._core.timing.clock import LoopClock
 from opkit._runtime.manager.cache_sync import CacheSync
 

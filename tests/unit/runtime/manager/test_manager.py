@@ -7,7 +7,7 @@ import pytest
 
 import opkit
 from opkit import ReconcileStrategy, Settings
-from opkit._apiserver.cluster import SimulatedCluster
+from tests.support.internals import SimulatedCluster
 
 
 def with_grace(seconds):

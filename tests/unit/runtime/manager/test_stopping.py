@@ -8,11 +8,9 @@ import random
 import pytest
 
 import opkit
-from opkit._apiserver.cluster import SimulatedCluster
-from opkit._apiserver.store import ClusterStore
 from opkit._core.timing.clock import LoopClock
 from opkit._runtime.manager.manager import ShutdownSignal, Stopped
-from opkit.testing._crds import permissive_crd
+from tests.support.internals import ClusterStore, SimulatedCluster, permissive_crd
 
 PRIMARY = ("example.com", "v1", "webs")
 

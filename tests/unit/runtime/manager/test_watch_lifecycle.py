@@ -6,7 +6,7 @@ import logging
 import pytest
 
 import opkit
-from opkit._apiserver.cluster import SimulatedCluster
+from tests.support.internals import SimulatedCluster
 
 WEBAPPS = ("example.com", "webapps")
 GADGETS = ("example.com", "v1", "gadgets")

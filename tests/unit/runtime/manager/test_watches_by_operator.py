@@ -7,11 +7,10 @@ import logging
 import pytest
 
 import opkit
-from opkit._apiserver.cluster import SimulatedCluster
 from opkit._core.api.resource import ResourceSelector
 from opkit._runtime.cache.reflector import Reflector
 from opkit._runtime.sources.polling import Poller
-from opkit.testing._crds import permissive_crd
+from tests.support.internals import SimulatedCluster, permissive_crd
 
 PRIMARY = ("example.com", "v1", "webs")
 DEFINITIONS = ("apiextensions.k8s.io", "v1", "customresourcedefinitions")

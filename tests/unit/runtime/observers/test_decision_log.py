@@ -6,10 +6,9 @@ import weakref
 import pytest
 
 import opkit
-from opkit._core.api.resource import Resource
-from opkit._core.reconcile.report import Outcome, Report
+from opkit import Resource
 from opkit._runtime.observers.decision_log import KEPT, DecisionLog
-from opkit._runtime.observers.observer import Write
+from opkit.observer import Outcome, Report, Write
 
 
 @pytest.fixture

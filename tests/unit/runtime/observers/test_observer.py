@@ -1,8 +1,9 @@
 """Test dispatching to several observers."""
 
 import opkit
-from opkit._core.reconcile.report import Report, skipped
-from opkit._runtime.observers.observer import GuardedObserver, Observer, Observers, Write
+from opkit._core.reconcile.report import skipped
+from opkit._runtime.observers.observer import GuardedObserver, Observers
+from opkit.observer import Observer, Report, Write
 
 
 class Warned(Observer):

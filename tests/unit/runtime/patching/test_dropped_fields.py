@@ -4,7 +4,7 @@ import pydantic
 import pytest
 
 import opkit
-from opkit._apiserver.cluster import SimulatedCluster
+from tests.support.internals import SimulatedCluster
 from tests.unit.sharedqueue.group import Group
 
 pytestmark = pytest.mark.rule("7.40")

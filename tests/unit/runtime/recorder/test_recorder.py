@@ -9,11 +9,11 @@ import pytest
 import opkit
 from opkit._core.timing.clock import LoopClock
 from opkit._leaderelection.leader_state import LeaderState
-from opkit._runtime.observers.observer import Observer
 from opkit._runtime.recorder import recorder
 from opkit._runtime.recorder.recorder import EventRecorder
 from opkit._runtime.writer.writer import Writer
 from opkit.errors import ApiError
+from opkit.observer import Observer
 
 
 class Server:

@@ -6,9 +6,8 @@ import re
 import pytest
 
 import opkit
-from opkit import Settings
+from opkit import Retry, Settings
 from opkit._apiserver.writes.options import Options
-from opkit._core.reconcile.retry import Retry
 from tests.unit.leaderelection.operators.test_ring import sharded
 
 WEBAPPS = ("example.com", "v1", "webapps")

@@ -8,14 +8,13 @@ import kopf
 import pytest
 
 import opkit
-from opkit._core.api.resource import Resource, TrackedResource
-from opkit._core.reconcile.report import Outcome, Report
-from opkit._core.reconcile.retry import Retry
-from opkit._core.reconcile.triggers import Trigger
+from opkit import Resource, Retry, Trigger
+from opkit._core.api.resource import TrackedResource
 from opkit._runtime.controller.results import Results
 from opkit._runtime.scheduling.retry_policy import RetryPolicy
-from opkit._workqueue.requests import Request
 from opkit.errors import ApiError, describe
+from opkit.observer import Outcome, Report
+from opkit.queue import Request
 
 NOW = 100.0
 RETRY, RESYNC, REQUEUE = ({trigger} for trigger in (Trigger.RETRY, Trigger.RESYNC, Trigger.REQUEUE))

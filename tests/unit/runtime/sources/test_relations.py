@@ -2,7 +2,8 @@
 
 import pytest
 
-from opkit._core.api.resource import Resource, TrackedResource
+from opkit import Resource
+from opkit._core.api.resource import TrackedResource
 from opkit._runtime.sources.secondary import named, owners
 
 WEBS = Resource("example.com", "v1", "webs", kind="Web")

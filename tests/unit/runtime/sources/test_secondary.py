@@ -5,7 +5,8 @@ import types
 import pytest
 
 import opkit
-from opkit._core.api.resource import Resource, TrackedResource
+from opkit import Resource
+from opkit._core.api.resource import TrackedResource
 from opkit._registry.plan.parts import Filters
 from opkit._runtime.cache.predicates import FilterEvaluator, PredicateChain
 from opkit._runtime.cache.store import Store

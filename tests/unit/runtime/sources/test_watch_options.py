@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 import opkit
-from opkit.testing._connection import ProcessConnection
+from tests.support.internals import ProcessConnection
 from tests.unit.runtime.sources.test_references import triggered_by
 from tests.unit.sharedqueue.group import Group
 

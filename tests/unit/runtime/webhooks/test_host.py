@@ -14,9 +14,8 @@ import pydantic
 import pytest
 
 import opkit
-from opkit._apiserver.cluster import SimulatedCluster
-from opkit._apiserver.store import ClusterStore
 from opkit._core.timing.clock import time_of_day
+from tests.support.internals import ClusterStore, SimulatedCluster
 from tests.unit.runtime.conftest import WEBAPPS
 
 SECRET = "hunter2-s3cret"

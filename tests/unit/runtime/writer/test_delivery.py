@@ -6,7 +6,7 @@ from unittest import mock
 
 import pytest
 
-from opkit._core.api.resource import Resource
+from opkit import Resource
 from opkit._runtime.patching.decisions import Progress, plan
 from opkit._runtime.patching.executor import PatchExecutor
 from opkit._runtime.patching.facts import Facts

@@ -9,9 +9,9 @@ import pytest
 import opkit
 from opkit._apiserver.writes.options import Options
 from opkit.schema import Quantity
-from opkit.testing._connection import ProcessConnection
 from tests.support import manifest_checks
 from tests.support.drift_cases import deployment, manifest, put
+from tests.support.internals import ProcessConnection
 from tests.support.manifest_checks import GEARS, container, gear, plural
 
 APPS = "apps.v1.example.com"

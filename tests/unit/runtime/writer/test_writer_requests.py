@@ -5,13 +5,13 @@ import contextlib
 
 import pytest
 
-from opkit._core.api.resource import Resource
+from opkit import Resource
 from opkit._leaderelection.leader_state import LeaderState
 from opkit._runtime.cache.store import EVERYONE
-from opkit._runtime.observers.observer import Observer
 from opkit._runtime.writer.field_managers import field_manager
 from opkit._runtime.writer.writer import ObjectGone, Writer
 from opkit.errors import AlreadyExists, ApiError, Forbidden, NotFound
+from opkit.observer import Observer
 
 WEBAPPS = Resource("example.com", "v1", "webapps")
 MINE = ("controller", "u1")
