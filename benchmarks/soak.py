@@ -542,7 +542,7 @@ def _leftovers(operator: opkit.Operator) -> list[str]:
             if statistics.writes_under_way or statistics.names != statistics.objects:
                 found.append(f"{served.resource}: {statistics}")
         for controller in served.controllers:
-            if controller.results.last_run.keys() - known:
+            if controller.objects.keys() - known:
                 found.append(f"{controller.scheduler.full_name}: results of objects that are gone")
             if {request.key for request in controller.controller_queue.queue.waiting()} - known:
                 found.append(f"{controller.scheduler.full_name}: requests of objects that are gone")

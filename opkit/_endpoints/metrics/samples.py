@@ -126,7 +126,7 @@ def _controller_gauges(operator: Operator, hosted: HostedSnapshot | None) -> Ite
         yield "controller_runtime_active_workers", (name,), len(running)
         yield "workqueue_unfinished_work_seconds", queue, sum(running)
         yield "workqueue_longest_running_processor_seconds", queue, max(running, default=0.0)
-        yield "opkit_objects_throttled", (name,), len(one.controller.throttle.waiting) if one is not None else 0
+        yield "opkit_objects_throttled", (name,), len(one.controller.throttled) if one is not None else 0
         if one is None or operator._internals.queue_client is None:  # `opkit_backlog_waiting` counts a shared queue
             yield "workqueue_depth", (*queue, "0"), one.depth() if one is not None else 0
             yield from (("opkit_requests_scheduled", (name, trigger), count) for trigger, count in scheduled.items())

@@ -113,7 +113,7 @@ class Listing(NamedTuple):
 def listings(operator: Operator) -> list[Listing]:
     """Return the listing of each controller, sorted by name."""
     found = [
-        Listing(one.name, one.uids, one.controller.results.failing, functools.partial(_own_row, one, operator.clock))
+        Listing(one.name, one.uids, one.controller.failing, functools.partial(_own_row, one, operator.clock))
         for one in snapshots(operator)
     ]
     if (hosted := HostedSnapshot.of(operator)) is not None:
@@ -211,9 +211,9 @@ def _has_text(query: Query, raw: Raw) -> bool:
 
 def row(snapshot: ControllerSnapshot, uid: str, raw: Raw, clock: Clock) -> dict[str, Any]:
     """Return an object's reconcile state in one controller, as an item of the `/api/v1/objects` response."""
-    request, results, meta = snapshot.request(uid), snapshot.controller.results, metadata(raw)
+    request, controller, meta = snapshot.request(uid), snapshot.controller, metadata(raw)
     state = snapshot.state_of(request) if request is not None else None
-    began = request.started if request is not None and state is ObjectState.RUNNING else results.last_run.get(uid)
+    began = request.started if request is not None and state is ObjectState.RUNNING else controller.last_run(uid)
     paused_by = _paused_by(snapshot, uid, raw)
     return {
         "controller": snapshot.name,
@@ -228,12 +228,12 @@ def row(snapshot: ControllerSnapshot, uid: str, raw: Raw, clock: Clock) -> dict[
         "triggers": sorted(request.triggers) if request is not None else [],
         "because": describe_triggers(request.triggers) if request is not None else None,
         "since": time_of(clock, began) if began is not None else None,
-        "failing": uid in results.failing,
-        "message": results.failing.get(uid),
+        "failing": uid in controller.failing,
+        "message": controller.failing.get(uid),
         "terminating": is_deleting(raw) or uid not in snapshot.controller.store,
         "paused": paused_by is not None,
         "paused_by": paused_by,
-        "throttled": uid in snapshot.controller.throttle.waiting,
+        "throttled": uid in controller.throttled,
     }
 
 

@@ -113,9 +113,11 @@ def _controller(
         else operator.settings.parallel.limit,
         "due": due,
         "scheduled": scheduled,
-        "failing": len(snapshot.controller.results.failing) if snapshot is not None else 0,
-        "throttled": len(snapshot.controller.throttle.waiting) if snapshot is not None else 0,
-        "throttled_for": round(snapshot.controller.throttle.longest_wait(), 3) if snapshot is not None else 0.0,
+        "failing": len(snapshot.controller.failing) if snapshot is not None else 0,
+        "throttled": len(snapshot.controller.throttled) if snapshot is not None else 0,
+        "throttled_for": round(throttle.longest_wait(), 3)
+        if snapshot and (throttle := snapshot.controller.throttle)
+        else 0.0,
         **_rates(recent.rates(stats, operator.clock.now())),
     }
 

@@ -77,7 +77,8 @@ class ErrorEdit:
             case Action.USE_HANDLERS:
                 return conditions
             case Action.REMEMBER_HANDLERS:
-                self._tracker.kept[self._run.uid] = self._fingerprint(find_condition(conditions, type_))
+                fingerprint = self._fingerprint(find_condition(conditions, type_))
+                self._tracker.objects[self._run.uid].own_condition = fingerprint
                 return conditions
             case Action.SET_ERROR:
                 reason = self._reason(stored, others)
@@ -104,7 +105,7 @@ class ErrorEdit:
         """Return whether the handler failed as before, and may have left its own condition alone for that reason."""
         if not self._run.report.saw_conditions or not self._is_deliberate():
             return False
-        if (kept := self._tracker.kept.get(self._run.uid)) is not None:
+        if (kept := self._tracker.own_condition(self._run.uid)) is not None:
             return kept == self._fingerprint(stored)
         return not is_error(stored)
 

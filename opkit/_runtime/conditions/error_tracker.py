@@ -15,6 +15,7 @@ from opkit._core.api.patches import merged
 from opkit._core.api.resource import TrackedResource
 from opkit._core.reconcile.report import Subject
 from opkit._logging import get_logger
+from opkit._registry.plan.parts import ControllerPlan
 from opkit._runtime.conditions.error_condition import (
     content_hash,
     find_condition,
@@ -56,7 +57,7 @@ class ErrorTrackers:
             return {}
         members = self.by_type[held["type"]]
         message = str(held.get("message") or "")
-        if setters := [member for member in members if member.kept.get(uid, (None,))[0] == content_hash(held)]:
+        if setters := [member for member in members if (member.own_condition(uid) or (None,))[0] == content_hash(held)]:
             return {setters[0]: message}
         return self.errors_in(held["type"], message) if is_error(held) else {}
 
@@ -81,36 +82,34 @@ class ErrorTracker:
 
     def __init__(
         self,
-        name: str,
-        type: str | None,
+        plan: ControllerPlan,
         group: ErrorTrackers,
-        *,
-        resource: TrackedResource,
         selector: ControllerSelector,
         scheduler: Scheduler,
+        resource: TrackedResource,
         now: Callable[[], datetime.datetime],
-        reports_health: bool,
     ) -> None:
-        """Create the tracker for the controller with this name, and add it to `group`."""
-        self.name = name
-        self.type = type
+        """Create the tracker of a controller, and add it to `group`."""
+        self.name = plan.name
+        self.type = plan.error_condition
         self.group = group
         self.selector = selector
         self.scheduler = scheduler
+        self.objects = scheduler.objects
         self.body_of = selector.store.get
         self.now = now
         self.resource = resource
-        self.kept: dict[str, tuple[int, int]] = {}
-        """By UID: hashes of the False condition that a failing handler set itself, and of that failure."""
-        self.outdated_runs: dict[str, int] = {}
-        """By UID: the number of consecutive runs that have left the observed generation behind."""
         self.is_pruned = False
         self._warnings: set[str] = set()
         group.members.append(self)
-        if reports_health:
+        if plan.health:
             group.with_health.append(self)
-        if type is not None:
-            group.by_type.setdefault(type, []).append(self)
+        if self.type is not None:
+            group.by_type.setdefault(self.type, []).append(self)
+
+    def own_condition(self, uid: str) -> tuple[int, int] | None:
+        """Return the hashes of the False condition that an object's failing handler has set, and of that failure."""
+        return state.own_condition if (state := self.objects.get(uid)) is not None else None
 
     def is_echo(self, new: Raw, old: Raw | None) -> bool:
         """
@@ -213,10 +212,11 @@ class ErrorTracker:
             self._warnings.add(message)
             logger.warning(message, *details, extra=subject.log_fields())
 
-    def forget(self, uid: str) -> None:
-        """Forget the condition that a failing handler set on an object, and its outdated runs."""
-        self.outdated_runs.pop(uid, None)
-        self.kept.pop(uid, None)
+    def note_recovery(self, uid: str) -> None:
+        """Record that an object has no error any more."""
+        if (state := self.objects.get(uid)) is not None:
+            state.own_condition = None
+            state.outdated_runs = 0
 
 
 def _without(raw: Raw, types: set[str]) -> Raw:

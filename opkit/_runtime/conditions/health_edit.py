@@ -111,7 +111,7 @@ class HealthEdit:
         raw = self._tracker.body_of(run.uid)
         if raw is None or not self._is_reporter or is_observed(raw):
             return again
-        self._tracker.outdated_runs[run.uid] = outdated_runs + 1
+        self._tracker.objects[run.uid].outdated_runs = outdated_runs + 1
         if not counts_as_success(run.report) and not (run.has_failed and self._is_final()):
             return again  # it is retried anyway
         if metadata(raw).get("generation") != self._generation:

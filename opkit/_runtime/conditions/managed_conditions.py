@@ -39,7 +39,7 @@ def managed_conditions(
         return None
     if _has_stored_error(run, raw) or _may_need_error(run):
         return ManagedConditions(run)
-    tracker.forget(request.key)
+    tracker.note_recovery(request.key)
     return None
 
 
@@ -139,7 +139,8 @@ class ManagedConditions:
         """Return the object's next request, given the one that the retry policy chose. Call this after the write."""
         if self._health is None:
             return self._follow_errors(again, now)
-        outdated_runs = self._tracker.outdated_runs.pop(self._run.uid, 0)
+        state = self._tracker.objects[self._run.uid]
+        outdated_runs, state.outdated_runs = state.outdated_runs, 0
         return self._health.follow_up(self._follow_errors(again, now), now, outdated_runs=outdated_runs)
 
     def _follow_errors(self, again: Request | None, now: float) -> Request | None:
@@ -152,7 +153,7 @@ class ManagedConditions:
             again.generation = metadata(raw).get("generation")
         if run.report.outcome is not Outcome.SUCCESS or run.report.validation_error:
             return again
-        tracker.forget(run.uid)
+        tracker.note_recovery(run.uid)
         if not self._needs_more_runs or run.report.finalizing:
             return again
         for other in tracker.group.members:

@@ -11,7 +11,7 @@ from typing import Any
 from opkit._core.api.body import Raw, identity
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import TrackedResource
-from opkit._core.config.settings import Settings
+from opkit._core.config.settings import Role, Settings
 from opkit._core.config.switches import Switches
 from opkit._core.counters import Counters
 from opkit._core.timing.clock import Clock
@@ -87,6 +87,11 @@ class Runtime:
             switches=self.switches,
         )
         self.writer.listeners.append(self._on_write)
+
+    @property
+    def has_watches(self) -> bool:
+        """Return whether this process watches the cluster. A shared queue's worker does not."""
+        return self.queue_client is None or self.settings.queue.role is not Role.WORK
 
     def _on_write(self, write: Write, response: Raw | None, written_by: WrittenBy | None) -> None:
         _note_own_write(write.body, response)

@@ -4,13 +4,12 @@ Post Warning Events for failed reconciles.
 An Event is posted when an object starts to fail, and whenever it fails differently. Repeated failures are only logged.
 """
 
-import functools
 import re
-from collections.abc import Callable
 
 from opkit._core.api.body import Raw, metadata
 from opkit._core.reconcile.report import Report
 from opkit._runtime.recorder.recorder import EventRecorder, cut, event_action_of
+from opkit._runtime.resource.object_state import ObjectState
 from opkit.errors import ApiError, shortened
 
 REASON = "ReconcileFailed"
@@ -25,47 +24,29 @@ _REMEMBERED = 10
 _FailureKey = tuple[str, type, int | None, str]
 
 
-class FailureEvents:
-    """Post a Kubernetes Event when a reconcile fails, unless the object has already failed for the same cause."""
+def post_failure(events: EventRecorder, state: ObjectState, raw: Raw | None, report: Report) -> None:
+    """Post an Event for a failed reconcile of the object `raw`, unless it has already failed for the same cause."""
+    key = hash(failure_key(report))  # a hash, because messages can be long and objects numerous
+    if key in state.posted_failures:
+        return
+    state.posted_failures = (*state.posted_failures, key)[-_REMEMBERED:]
+    if raw is None or is_event(raw):
+        return
 
-    def __init__(self, events: EventRecorder, body_of: Callable[[str], Raw | None]) -> None:
-        """Create the poster of failure Events. `body_of` returns an object's newest cached body by UID."""
-        self._events = events
-        self._body_of = body_of
-        # Store hashes, because messages can be long and objects numerous.
-        self._posted: dict[str, tuple[int, ...]] = {}
+    def post_again_next_time() -> None:
+        state.posted_failures = tuple(one for one in state.posted_failures if one != key)
 
-    def post(self, uid: str, report: Report) -> None:
-        """Post an Event for a failed reconcile, unless the same failure was already posted."""
-        key, posted = hash(failure_key(report)), self._posted.get(uid, ())
-        if key in posted:
-            return
-        self._posted[uid] = (*posted, key)[-_REMEMBERED:]
-        raw = report.subject.body if report.subject is not None else self._body_of(uid)
-        if raw is not None and not is_event(raw):
-            handler, why = report.handler, report.public_why
-            is_named = report.is_invalid or why.startswith((f"{handler}:", f"{handler} "))
-            message = why if is_named else f"{handler} failed: {why}"
-            self._events.post(
-                raw,
-                REASON_INVALID if report.is_invalid else REASON,
-                _fitted(message),
-                "Warning",
-                action=event_action_of(handler),
-                is_ours=True,
-                on_loss=functools.partial(self._forget_unposted, uid, key),
-            )
-
-    def forget(self, uid: str) -> None:
-        """Forget the failures of an object that has recovered or was deleted."""
-        self._posted.pop(uid, None)
-
-    def _forget_unposted(self, uid: str, key: int) -> None:
-        """
-        Forget a reconcile failure whose Kubernetes Event could not be posted, so that it is posted if it happens again.
-        """
-        if uid in self._posted:
-            self._posted[uid] = tuple(one for one in self._posted[uid] if one != key)
+    handler, why = report.handler, report.public_why
+    is_named = report.is_invalid or why.startswith((f"{handler}:", f"{handler} "))
+    events.post(
+        raw,
+        REASON_INVALID if report.is_invalid else REASON,
+        _fitted(why if is_named else f"{handler} failed: {why}"),
+        "Warning",
+        action=event_action_of(handler),
+        is_ours=True,
+        on_loss=post_again_next_time,
+    )
 
 
 def _fitted(message: str) -> str:

@@ -42,9 +42,7 @@ class Edits:
     def note(self, change: Change, now: float) -> float | None:
         """Record a change. If it is an edit, return the seconds after which it interrupts a backoff."""
         body = change.body
-        # Only newer servers give Pods a generation.
-        has_generation = "generation" in body["metadata"] and body.get("kind") != "Pod"
-        if has_generation or change.old is None or change.written_by is not None or is_deleting(body):
+        if change.old is None or change.written_by is not None or is_deleting(body):
             return None
         while self._series and now - next(iter(self._series.values())).last >= _HEARTBEAT_GAP:
             self._series.popitem(last=False)

@@ -1,16 +1,7 @@
-"""
-Decide which reconciles can wait at low priority: those of a list or a failover, and those that their writes trigger.
-
-See rules 4.11 and 4.12 in the specification.
-"""
+"""Decide which reconciles of a list or a failover can wait at low priority (rule 4.11)."""
 
 from opkit._core.api.body import Raw
 from opkit._core.api.resource import TrackedResource
-from opkit._core.bounded_dict import BoundedDict
-from opkit._runtime.cache.store import Change, ChangeType, WrittenBy
-
-# The number of low-priority runs to remember. The watch events of a run's writes arrive within moments.
-_RECENT_RUNS = 2048
 
 
 def observed_generation(status: object) -> int | None:
@@ -59,26 +50,3 @@ class ListedObjects:
         found = self._without_status if self._balance > 0 else []
         self._balance, self._without_status = 0, []
         return found
-
-
-class LowPriorityRuns:
-    """Remember an operator's latest low-priority runs, so that the runs that their writes trigger are low too."""
-
-    def __init__(self) -> None:
-        self._runs: BoundedDict[WrittenBy, None] = BoundedDict(_RECENT_RUNS)
-
-    def note_start(self, written_by: WrittenBy, *, is_low: bool) -> None:
-        """Record the priority of the run that starts for this controller and object."""
-        self._runs.pop(written_by, None)
-        if is_low:
-            self._runs[written_by] = None
-
-    def forget(self, written_by: WrittenBy) -> None:
-        """Give high priority to whatever the later writes of this controller and object trigger."""
-        self._runs.pop(written_by, None)
-
-    def caused(self, change: Change) -> bool:
-        """Return whether a low-priority run wrote a change. A deletion always has high priority."""
-        if change.written_by not in self._runs or change.type is ChangeType.DELETED:
-            return False
-        return not change.body["metadata"].get("deletionTimestamp")

@@ -8,22 +8,26 @@ from collections.abc import Callable
 
 from opkit._core.api.body import is_deleting, metadata
 from opkit._core.api.resource import TrackedResource
+from opkit._core.bounded_dict import BoundedDict
 from opkit._core.reconcile.triggers import Trigger
 from opkit._runtime.cache.freshness import UNKNOWN
 from opkit._runtime.cache.predicates import PredicateChain
-from opkit._runtime.cache.store import Change, ChangeType
-from opkit._runtime.observers.decision_log import DecisionLog
-from opkit._runtime.observers.observer import Observer
+from opkit._runtime.cache.store import Change, ChangeType, WrittenBy
+from opkit._runtime.resource.kind import KindState
+from opkit._runtime.resource.object_state import ObjectStates
 from opkit._runtime.resource.selection import ControllerSelector, Selection
 from opkit._runtime.scheduling.edits import Edits
-from opkit._runtime.scheduling.priority import ListedObjects, LowPriorityRuns
+from opkit._runtime.scheduling.priority import ListedObjects
 from opkit._runtime.scheduling.sync_waits import AwaitedLists, SyncWaits, WatchKey
-from opkit._workqueue.coordinator import ControllerQueue, Coordinator
+from opkit._workqueue.coordinator import ControllerQueue
 from opkit._workqueue.queue import Added
 from opkit._workqueue.requests import Request
 
 # Seconds until a failed list of secondary objects is repeated, for handlers that catch NotSynced.
 _REFRESH_RETRY = 10.0
+
+LowPriorityRuns = BoundedDict[WrittenBy, None]
+"""An operator's latest low-priority runs, so that the runs that their writes trigger are low too."""
 
 _ADDED = frozenset({Trigger.ADDED})
 _MODIFIED = frozenset({Trigger.MODIFIED})
@@ -33,36 +37,33 @@ _FINALIZER = frozenset({Trigger.FINALIZER})
 class Scheduler:
     """Queue the reconciles of one controller."""
 
-    runs_here = True
-    """Whether this process runs the reconciles that it queues, and so learns of their end."""
-
     def __init__(
         self,
         queue: ControllerQueue,
-        coordinator: Coordinator,
+        kind: KindState,
         *,
-        full_name: str,
-        resource: TrackedResource,
         selector: ControllerSelector,
         selection: Selection,
         predicates: PredicateChain,
+        objects: ObjectStates,
         low_runs: LowPriorityRuns,
-        observer: Observer,
-        decision_log: DecisionLog,
+        resource: TrackedResource,
         now: Callable[[], float],
+        runs_here: bool,
     ) -> None:
-        """Create the scheduler. `full_name` identifies the controller as the sender of its writes."""
         self.name = queue.name
-        self.full_name = full_name
+        self.full_name = selector.filters.controller
+        self.objects = objects
+        self.runs_here = runs_here
+        """Whether this process runs the reconciles that it queues, and so learns of their end."""
         self._queue = queue
-        self._coordinator = coordinator
+        self._kind = kind
+        self._coordinator = kind.coordinator
         self._resource = resource
         self._selector = selector
         self._selection = selection
         self._predicates = predicates
         self._low_runs = low_runs
-        self._observer = observer
-        self._decision_log = decision_log
         self._now = now
         self._listed = ListedObjects(resource)
         self._edits = Edits()
@@ -70,8 +71,6 @@ class Scheduler:
         """The callbacks for each change of a secondary object that queues a reconcile. They get the primary UID."""
         self._unsynced = SyncWaits()
         """The UIDs of the objects that wait for the cache of a secondary resource to sync."""
-        self._lost_child: set[str] = set()
-        """The UIDs of the objects that have lost a child since they were last read for that reason."""
 
     def add_change(self, change: Change, *, follows_delete: bool) -> bool:
         """
@@ -88,13 +87,14 @@ class Scheduler:
         reset_backoff = begins_deletion or (old is not None and self._selector.filters.ends_pause(body, old))
         generation = body["metadata"].get("generation")
         request = Request(change.uid, now, triggers, generation=generation, body=body, reset_backoff=reset_backoff)
-        request.edit_delay = self._edits.note(change, now)
+        if generation is None or body.get("kind") == "Pod":  # only newer servers give Pods a generation
+            request.edit_delay = self._edits.note(change, now)
         # In the low-priority share, a recreated object could overtake its predecessor's delete handler.
         if not follows_delete:
             if change.is_initial:
                 request.low_priority = self._listed.can_wait(change.uid, body)
             elif change.written_by is not None:
-                request.low_priority = self._low_runs.caused(change)
+                request.low_priority = self._is_caused_by_low_run(change)
         return self._add(request, now)
 
     def schedule(
@@ -133,9 +133,9 @@ class Scheduler:
 
         `change` is `None` if a change is only suspected.
         """
-        low = change is None or change.is_initial or self._low_runs.caused(change)
+        low = change is None or change.is_initial or self._is_caused_by_low_run(change)
         if self.schedule(uid, 0.0, Trigger.SECONDARY, low=low):
-            self._decision_log.note_source(uid, resource, namespace, name)
+            self._kind.decision_log.note_source(uid, resource, namespace, name)
             if change is not None:
                 for listener in self.secondary_listeners:
                     listener(uid, change)
@@ -143,12 +143,12 @@ class Scheduler:
     def note_lost_child(self, uid: str) -> None:
         """Have an object read before its next run, because it may have lost a child by being deleted (rule 13.18)."""
         if uid in self._selector.store:
-            self._lost_child.add(uid)
+            self.objects[uid].has_lost_child = True
 
     def require_read_if_lost_child(self, uid: str) -> None:
         """Mark an object as outdated after `note_lost_child`. Earlier, the response to a write could undo that."""
-        if uid in self._lost_child:
-            self._lost_child.remove(uid)
+        if (state := self.objects.get(uid)) is not None and state.has_lost_child:
+            state.has_lost_child = False
             if (raw := self._selector.store.get(uid)) is not None:
                 self._selector.store.require(metadata(raw)["name"], metadata(raw).get("namespace"), UNKNOWN)
 
@@ -167,17 +167,14 @@ class Scheduler:
         """Return the UID of the cached object with this name."""
         return self._selector.store.names().get((namespace if self._resource.current.namespaced else None, name))
 
-    def schedule_for_late_error(self, uid: str) -> None:
-        """Queue a reconcile to clear an error condition that a previous leader wrote after this process succeeded."""
-        self.schedule(uid, 0.0, Trigger.MODIFIED)
-
     def schedule_refresh(self, uid: str) -> None:
         """Queue a delayed reconcile of an object whose secondary objects could not be listed."""
         self.schedule(uid, _REFRESH_RETRY, Trigger.SECONDARY)
 
     def wait_for_sync(self, uid: str, lists: AwaitedLists | None) -> None:
         """Reconcile an object again as soon as these lists of a secondary resource arrive, or with `None` any."""
-        self._unsynced.add(uid, lists)
+        if self.runs_here:  # a worker lists the secondary objects from the API server
+            self._unsynced.add(uid, lists)
 
     def stop_waiting(self, uid: str) -> None:
         """Undo `wait_for_sync`."""
@@ -199,47 +196,36 @@ class Scheduler:
         if self._predicates.unreconciled:
             self._predicates.seen(request.key)
         self.require_read_if_lost_child(request.key)
-        self._low_runs.note_start((self.full_name, request.key), is_low=request.low_priority)
-
-    def is_running(self, uid: str) -> bool:
-        """Return whether any controller of the kind is working on an object."""
-        return self._coordinator.is_running(uid)
+        self._low_runs.pop((self.full_name, request.key), None)
+        if request.low_priority:
+            self._low_runs[self.full_name, request.key] = None
 
     def cancel(self, uid: str) -> None:
         """Drop an object's queued reconcile, and forget the priority of its last one."""
         self._queue.queue.cancel(uid)
-        self._lost_child.discard(uid)
-        self._low_runs.forget((self.full_name, uid))  # a delete handler's writes have the same `written_by`
+        self._low_runs.pop((self.full_name, uid), None)  # a delete handler's writes have the same `written_by`
 
     def _awaits_first_run(self, uid: str) -> bool:
+        if not self.runs_here:
+            return True  # the entries of a shared queue can't be looked up
         return (waiting := self._queue.queue.get(uid)) is not None and Trigger.ADDED in waiting.triggers
 
     def _runs_at_low_priority(self, uid: str) -> bool:
         return (request := self._coordinator.running_request(uid)) is not None and request.low_priority
 
+    def _is_caused_by_low_run(self, change: Change) -> bool:
+        # A deletion always has high priority.
+        is_deletion = change.type is ChangeType.DELETED or is_deleting(change.body)
+        return change.written_by in self._low_runs and not is_deletion
+
     def _add(self, request: Request, now: float) -> bool:
         request.requested = now
         added = self._coordinator.add(self._queue, request)
         due_in = request.due - now if request.due > now else 0.0  # a conflict strategy may have delayed it
-        self._observer.on_request(
+        self._kind.observer.on_request(
             request.key, self.name, request.triggers, added or "discarded", due_in, request.attempt
         )
         accepted = added is not None and added is not Added.REFUSED
         if accepted and self._predicates.unreconciled and request.due <= now:
             self._predicates.seen(request.key)  # or it could be queued again as a dropped change
         return accepted
-
-
-class SharedScheduler(Scheduler):
-    """Queue the reconciles of one controller in a shared queue, from which any process may take them."""
-
-    runs_here = False
-
-    def schedule_for_late_error(self, uid: str) -> None:
-        """Do nothing, because a worker reads the object before each run, or after an earlier attempt."""
-
-    def wait_for_sync(self, uid: str, lists: AwaitedLists | None) -> None:
-        """Do nothing, because a worker lists the secondary objects from the API server."""
-
-    def _awaits_first_run(self, uid: str) -> bool:
-        return True  # the entries of a shared queue can't be looked up

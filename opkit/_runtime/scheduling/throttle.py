@@ -5,6 +5,7 @@ Each throttle key has a `Pacer`. A waiting object gets a due time from it and re
 of queue that is.
 """
 
+import collections
 import dataclasses
 import logging
 import math
@@ -12,6 +13,8 @@ from collections.abc import Callable, Hashable
 
 from opkit._core.api.body import Body, Raw, identity, reference
 from opkit._logging import get_logger
+from opkit._runtime.recorder.failure_events import is_event
+from opkit._runtime.recorder.recorder import EventRecorder, event_action_of
 from opkit._runtime.scheduling.pacing import Pacer
 from opkit.errors import describe
 
@@ -22,6 +25,10 @@ _LOG_INTERVAL = 60.0
 
 # The seconds from which a wait is reported.
 _LONG_WAIT = 600.0
+
+# One pause can delay thousands of objects, so a controller posts at most this many Events in this many seconds.
+_MAX_EVENTS = 20
+_EVENT_PERIOD = 600.0
 
 # The seconds after which an overdue object is forgotten. It was deleted, or another process has reconciled it.
 _EXPIRY = 300.0
@@ -45,13 +52,16 @@ class Throttle:
         controller: str,
         key: Callable[[Body], Hashable] | None,
         now: Callable[[], float],
-        report_long_wait: Callable[[str], bool] | None = None,
+        events: EventRecorder | None,
+        body_of: Callable[[str], Raw | None],
     ) -> None:
-        """Create the throttle. `report_long_wait` gets a UID, and returns `False` to be called again later."""
+        """Create the throttle. With `events`, an object that waits for long gets an Event."""
         self._controller = controller
         self._key = key
         self._now = now
-        self._report_long_wait = report_long_wait
+        self._events = events
+        self._body_of = body_of
+        self._posted_at: collections.deque[float] = collections.deque(maxlen=_MAX_EVENTS)
         self._pacers: dict[Hashable, Pacer] = {}
         self._waits: dict[str, _Wait] = {}
         self._expired_at = -math.inf
@@ -111,9 +121,23 @@ class Throttle:
             self.waiting.discard(uid)
             return 0.0
         self.waiting.add(uid)
-        if self._report_long_wait is not None and not wait.is_reported and wait.due >= wait.since + _LONG_WAIT:
-            wait.is_reported = self._report_long_wait(uid)
+        if self._events is not None and not wait.is_reported and wait.due >= wait.since + _LONG_WAIT:
+            wait.is_reported = self._post_event(self._events, uid)
         return seconds
+
+    def _post_event(self, events: EventRecorder, uid: str) -> bool:
+        """Post an Event about an object's long wait, and return whether that was possible."""
+        raw = self._body_of(uid)
+        is_at_limit = len(self._posted_at) == _MAX_EVENTS and self._now() < self._posted_at[0] + _EVENT_PERIOD
+        if raw is None or is_event(raw) or is_at_limit:
+            return False
+        self._posted_at.append(self._now())
+        message = (
+            f"{self._controller} is throttled: an external service refuses requests because of a rate limit or a "
+            "quota. This object waits, and is retried automatically."
+        )
+        events.post(raw, "Throttled", message, "Warning", action=event_action_of(self._controller), is_ours=True)
+        return True
 
     def _expire(self) -> None:
         """Drop overdue objects and idle pacers, unless that was done recently."""

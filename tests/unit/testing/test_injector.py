@@ -528,7 +528,7 @@ def test_failing_startup_handler_raises_with_its_name_and_location(event_injecto
 
 def test_internal_error_is_reported_as_a_bug_in_opkit(monkeypatch):
     op = FakeEventInjector(operator(noop))
-    monkeypatch.setattr("opkit._runtime.controller.results.Results.settle", lambda self, request, report: 1 / 0)
+    monkeypatch.setattr("opkit._runtime.controller.results.settle", lambda controller, request, report: 1 / 0)
     op.add("webapps", "shop")
     with pytest.raises(RuntimeFailed, match=r"ZeroDivisionError.*a bug in opkit"):
         op.drain()

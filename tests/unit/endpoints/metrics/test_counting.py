@@ -138,7 +138,7 @@ def test_internal_error_counts_as_a_panic_and_an_error(event_injector, monkeypat
     async def fail(*_):
         raise RuntimeError("a bug")
 
-    monkeypatch.setattr("opkit._runtime.controller.results.Results.settle", fail)
+    monkeypatch.setattr("opkit._runtime.controller.results.settle", fail)
     op.add("widgets", "a")
     with pytest.raises(RuntimeFailed, match="a bug"):
         op.drain()

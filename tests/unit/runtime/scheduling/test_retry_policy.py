@@ -2,40 +2,32 @@
 
 import asyncio
 import logging
-import types
 
 import kopf
 import pytest
 
 import opkit
 from opkit import Resource, Retry, Trigger
-from opkit._core.api.resource import TrackedResource
-from opkit._runtime.controller.results import Results
+from opkit._runtime.controller import results
 from opkit._runtime.scheduling.retry_policy import RetryPolicy
 from opkit.errors import ApiError, describe
 from opkit.observer import Outcome, Report
 from opkit.queue import Request
+from tests.support.bare_controller import BareController
 
 NOW = 100.0
 RETRY, RESYNC, REQUEUE = ({trigger} for trigger in (Trigger.RETRY, Trigger.RESYNC, Trigger.REQUEUE))
 
 
 @pytest.fixture
-def results():
-    """Return Results without jitter: retries after 10, 20 and 30 s, and a resync after 1000 s."""
+def controller():
+    """Return a controller without jitter: retries after 10, 20 and 30 s, and a resync after 1000 s."""
     return with_resync(1000.0)
 
 
 def with_resync(resync):
-    return Results(
-        controller="controller",
-        resource=TrackedResource(Resource("example.com", "v1", "webapps")),
-        policy=RetryPolicy(Retry(initial=10, factor=2, maximum=30, attempts=4), resync=resync),
-        writer=None,
-        manager="me",
-        now=lambda: NOW,
-        random=types.SimpleNamespace(random=lambda: 0.5),
-    )
+    policy = RetryPolicy(Retry(initial=10, factor=2, maximum=30, attempts=4), resync=resync)
+    return BareController(Resource("example.com", "v1", "webapps"), policy, NOW)
 
 
 class TemporaryError(Exception):
@@ -61,9 +53,9 @@ def succeeded(**fields):
     return Report(Outcome.SUCCESS, handler="reconcile", **fields)
 
 
-def settle(results, report, **fields):
+def settle(controller, report, **fields):
     """Return the delay, triggers and attempt number of the next request, or `None`."""
-    again = asyncio.run(results.settle(request(**fields), report))
+    again = asyncio.run(results.settle(controller, request(**fields), report))
     return None if again is None else (pytest.approx(again.due - NOW), set(again.triggers), again.attempt)
 
 
@@ -112,14 +104,14 @@ def settle(results, report, **fields):
         (failed(opkit.TemporaryError("", delay=7)), {"retry_due": NOW + 3, "attempt": 2}, (7, RETRY, 3)),
     ],
 )
-def test_outcome_determines_the_next_request(results, report, fields, expected):
-    assert settle(results, report, **fields) == expected
+def test_outcome_determines_the_next_request(controller, report, fields, expected):
+    assert settle(controller, report, **fields) == expected
 
 
-def test_event_can_advance_a_retry_only_once(results):
+def test_event_can_advance_a_retry_only_once(controller):
 
     def backoff_shortened(report, **fields):
-        return asyncio.run(results.settle(request(**fields), report)).backoff_shortened
+        return asyncio.run(results.settle(controller, request(**fields), report)).backoff_shortened
 
     temporary = failed(opkit.TemporaryError("", delay=7))
     assert not backoff_shortened(failed())
@@ -129,32 +121,34 @@ def test_event_can_advance_a_retry_only_once(results):
     assert not backoff_shortened(temporary)
 
 
-def test_conflict_preserves_the_current_backoff(results):
+def test_conflict_preserves_the_current_backoff(controller):
     conflict = failed(ApiError(status=409))
-    again = asyncio.run(results.settle(request(retry_due=NOW + 50, backoff_shortened=True, conflicts=1), conflict))
+    again = asyncio.run(
+        results.settle(controller, request(retry_due=NOW + 50, backoff_shortened=True, conflicts=1), conflict)
+    )
     assert (again.retry_due, again.backoff_shortened, again.conflicts) == (NOW + 50, True, 2)
-    assert asyncio.run(results.settle(request(conflicts=2), conflict)).conflicts == 0
+    assert asyncio.run(results.settle(controller, request(conflicts=2), conflict)).conflicts == 0
 
 
 @pytest.mark.rule("6.6")
-def test_object_is_tracked_as_failing_until_success_or_deletion(results):
-    settle(results, failed())
+def test_object_is_tracked_as_failing_until_success_or_deletion(controller):
+    settle(controller, failed())
     for outcome in (Outcome.SKIPPED, Outcome.CANCELLED):
-        settle(results, Report(outcome))
-    assert results.failing == {"u": "down"}
-    settle(results, succeeded())
-    assert results.failing == {} and results.last_run == {"u": NOW}
-    settle(results, failed())
-    results.forget("u")
-    assert results.failing == {} and results.last_run == {}
+        settle(controller, Report(outcome))
+    assert controller.failing == {"u": "down"}
+    settle(controller, succeeded())
+    assert controller.failing == {} and controller.last_run("u") == NOW
+    settle(controller, failed())
+    controller.forget("u", may_return=True)
+    assert controller.failing == {} and controller.last_run("u") is None
 
 
-def test_skipped_run_does_not_update_the_last_run_time(results):
+def test_skipped_run_does_not_update_the_last_run_time(controller):
     """A cancelled run does, because it may have written something."""
-    settle(results, Report(Outcome.SKIPPED))
-    assert results.last_run == {}
-    settle(results, Report(Outcome.CANCELLED))
-    assert results.last_run == {"u": NOW}
+    settle(controller, Report(Outcome.SKIPPED))
+    assert controller.last_run("u") is None
+    settle(controller, Report(Outcome.CANCELLED))
+    assert controller.last_run("u") == NOW
 
 
 @pytest.mark.parametrize(
@@ -172,9 +166,9 @@ def test_skipped_run_does_not_update_the_last_run_time(results):
         (Report(Outcome.CANCELLED), None, False),
     ],
 )
-def test_only_unexpected_errors_are_logged_with_a_traceback(results, caplog, report, level, traceback):
+def test_only_unexpected_errors_are_logged_with_a_traceback(controller, caplog, report, level, traceback):
     caplog.set_level(logging.DEBUG)
-    settle(results, report)
+    settle(controller, report)
     lines = [line for line in caplog.records if line.name == "opkit.objects" and "Gave up" not in line.message]
     assert [line.levelno for line in lines] == ([] if level is None else [level])
     assert [bool(line.exc_info) for line in lines] == ([] if level is None else [traceback])
@@ -182,17 +176,17 @@ def test_only_unexpected_errors_are_logged_with_a_traceback(results, caplog, rep
 
 @pytest.mark.rule("6.12")
 def test_nothing_is_scheduled_without_resync_or_retries():
-    results = with_resync(None)
+    controller = with_resync(None)
     for report in (failed(opkit.PermanentError()), succeeded(), Report(Outcome.SKIPPED, filtered_by="paused")):
-        assert settle(results, report) is None
+        assert settle(controller, report) is None
 
 
 @pytest.mark.rule("6.6")
-def test_giving_up_and_invalid_delays_are_logged_as_errors(results, caplog):
-    settle(results, failed(), attempt=3)
+def test_giving_up_and_invalid_delays_are_logged_as_errors(controller, caplog):
+    settle(controller, failed(), attempt=3)
     assert not [line for line in caplog.records if line.levelno >= logging.ERROR]
-    settle(results, failed(), attempt=4)
-    settle(results, failed(opkit.TemporaryError("", delay="soon")))
+    settle(controller, failed(), attempt=4)
+    settle(controller, failed(opkit.TemporaryError("", delay="soon")))
     given_up, nonsense = [line.getMessage() for line in caplog.records if line.levelno >= logging.ERROR]
     assert "Gave up after attempt 4" in given_up and "using the retry policy's delay" in nonsense
 

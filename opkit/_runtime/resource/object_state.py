@@ -1,0 +1,26 @@
+"""Define what one controller remembers of one object between its runs."""
+
+import collections
+import dataclasses
+
+
+@dataclasses.dataclass(eq=False, slots=True)
+class ObjectState:
+    """Hold the record that `Controller.forget` drops when the object is deleted, unselected or reassigned."""
+
+    last_run: float | None = None
+    """When the object's last reconcile ended."""
+    has_lost_child: bool = False
+    """Whether the object has lost a child since it was last read for that reason."""
+    is_invalid: bool = False
+    """Whether the object is failing, because it fails validation against the handler's models."""
+    posted_failures: tuple[int, ...] = ()
+    """The hashes of the failures that have an Event, since the object began to fail."""
+    own_condition: tuple[int, int] | None = None
+    """The hashes of the False condition that the failing handler set itself, and of that failure."""
+    outdated_runs: int = 0
+    """The number of consecutive runs that have left the observed generation behind."""
+
+
+ObjectStates = collections.defaultdict[str, ObjectState]
+"""One controller's records by UID. Use `get` where the object may be gone, so that no record outlives it."""
