@@ -1,18 +1,17 @@
 """
-Implement the `ClusterApi` client protocol directly on the in-memory API server, without sockets.
+Implement `ClusterApi` directly on the in-memory API server, without sockets.
 
 Only futures and timers are used, so tests are deterministic on a virtual-time event loop. Requests complete immediately
 unless an injected fault delays them. Bodies are serialized as in the HTTP client.
 """
 
 import asyncio
-import builtins
 import contextlib
 import dataclasses
 import functools
 import itertools
 from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
-from typing import Any, NamedTuple
+from typing import Any
 
 from opkit import _tracing
 from opkit._apiserver import errors, scale, topology
@@ -29,13 +28,13 @@ from opkit._apiserver.writes import payloads
 from opkit._apiserver.writes.options import DeleteOptions, Options, check_manager
 from opkit._core.api.body import Raw, serialize
 from opkit._core.api.protocol import (
+    HTTP_METHODS,
+    ApiRequest,
     Batch,
+    ClusterApi,
     EventType,
-    LogOptions,
     Lookups,
     Mark,
-    PatchType,
-    Propagation,
     Topology,
     WatchEvent,
     WatchScope,
@@ -48,21 +47,11 @@ from opkit.errors import ApiError
 _MANAGER = "opkit"
 """The default field manager."""
 
-_METHODS = {"list": "GET", "create": "POST", "update": "PUT", "apply": "PATCH"}
+type Execute[T] = Callable[[Endpoint], T]
+"""A function that performs a request on the store. It is called again after each webhook that it waits for."""
 
 
-class Sent(NamedTuple):
-    """Hold the name and namespace in a request's URL, and its body."""
-
-    name: str | None = None
-    namespace: str | None = None
-    body: Any = None
-
-
-NOTHING_SENT = Sent()
-
-
-class SimulatedCluster:
+class SimulatedCluster(ClusterApi):
     """
     Serve `ClusterApi` requests from an in-memory store.
 
@@ -88,84 +77,81 @@ class SimulatedCluster:
         self._drops_nulls = drops_nulls
         self._bookmark_interval = bookmark_interval
 
+    async def send(self, request: ApiRequest) -> Any:
+        if request.verb == "get":
+            return await self._send(request, functools.partial(self._get, request))
+        if request.verb == "list":
+            selection = Selection.parse(request.namespace, request.label_selector, request.field_selector)
+            return await self._send(request, functools.partial(self._list, selection))
+        if request.verb == "delete":
+            return await self._send(request, functools.partial(self._delete, request))
+
+        # As in the HTTP client, the body is serialized, and Secret data is redacted from errors.
+        is_apply, is_new = request.verb == "apply", False
+        data = serialize(request.body, is_apply=is_apply)
+
+        def write(endpoint: Endpoint) -> Raw:
+            nonlocal is_new
+            payloads.check_size(len(data))
+            response, is_new = self._write(request, payloads.decode(data, is_apply=is_apply), endpoint)
+            return response
+
+        try:
+            return await self._send(request, write, lambda: 201 if is_new else 200)
+        except ApiError as error:
+            if request.resource.kind_key == ("", "secrets"):
+                redact_error(error, request.body)
+            raise
+
+    def _get(self, request: ApiRequest, endpoint: Endpoint) -> Raw | bytes:
+        name = request.name or ""
+        if request.subresource and request.log is None:
+            endpoint.require_subresource(request.subresource, name, "get")
+        record = self.store.get(endpoint, name, request.namespace)
+        if request.log is not None:
+            return self.store.logs.read(record.body(), request.log)
+        return scale.read(endpoint, record) if request.subresource == "scale" else endpoint.decode(record)
+
+    def _list(self, selection: Selection, endpoint: Endpoint) -> Sequence[Raw]:
+        return [endpoint.decode(record) for record in self.store.list(endpoint, selection).records]
+
+    def _delete(self, request: ApiRequest, endpoint: Endpoint) -> Raw:
+        """Delete an object and return its last state, which has no `deletionTimestamp` if it was removed at once."""
+        options = DeleteOptions.parse(request.body)
+        return endpoint.decode(self.store.delete(endpoint, request.name or "", request.namespace, options).record)
+
+    def _write(self, request: ApiRequest, body: Any, endpoint: Endpoint) -> tuple[Raw, bool]:
+        """Perform a write whose body is decoded. Return the response, and whether the write has created something."""
+        store, name, namespace, subresource = self.store, request.name or "", request.namespace, request.subresource
+        if request.verb == "apply":
+            options = Options(manager=request.manager or "", force=request.force, drops_nulls=self._drops_nulls)
+            check_manager(options.manager, "Patch")
+            record, is_new = store.apply(endpoint, name, namespace, _with_type_meta(endpoint, body), options)
+            return endpoint.decode(record), is_new
+
+        options = Options(manager=request.manager or _MANAGER, subresource=subresource or "", dry_run=request.dry_run)
+        if request.verb == "create" and subresource:
+            return store.create_subresource(endpoint, name, namespace, body, options), True
+        if request.verb == "create":
+            return endpoint.decode(store.create(endpoint, _with_type_meta(endpoint, body), namespace, options)), True
+        if request.verb == "update":
+            record = store.replace(endpoint, name, namespace, _with_type_meta(endpoint, body), options)
+            return endpoint.decode(record), False
+
+        if subresource:
+            endpoint.require_subresource(subresource, name, "patch")
+        patch = payloads.checked_patch(request.patch_type, body, endpoint.kind.is_builtin)
+        if subresource == "scale":
+            record = store.get(endpoint, name, namespace)
+            wanted = scale.patched(endpoint, record, patch, request.patch_type)
+            return scale.read(endpoint, scale.write(store, endpoint, record, wanted, options)), False
+        return endpoint.decode(store.patch(endpoint, name, namespace, patch, request.patch_type, options)), False
+
     async def resolve(self, selector: ResourceSelector) -> Resource:
         found = selector.select(self.store.resources())
         if len(found) == 1:
             return found[0]
         raise resolution_error(selector, self.store.resources(), disabled=topology.disabled_kinds(self.store))
-
-    async def get(
-        self, resource: Resource, name: str, namespace: str | None = None, *, subresource: str | None = None
-    ) -> Raw:
-        def request(endpoint: Endpoint) -> Raw:
-            if subresource:
-                endpoint.require_subresource(subresource, name, "get")
-            record = self.store.get(endpoint, name, namespace)
-            return scale.read(endpoint, record) if subresource == "scale" else endpoint.decode(record)
-
-        return await self._send("get", resource, subresource, request, Sent(name, namespace))
-
-    async def logs(self, pods: Resource, name: str, namespace: str | None, options: LogOptions) -> bytes:
-        def request(endpoint: Endpoint) -> bytes:
-            return self.store.logs.read(self.store.get(endpoint, name, namespace).body(), options)
-
-        return await self._send("get", pods, "log", request, Sent(name, namespace))
-
-    async def list(
-        self,
-        resource: Resource,
-        namespace: str | None = None,
-        label_selector: str | None = None,
-        field_selector: str | None = None,
-    ) -> builtins.list[Raw]:
-        selection = Selection.parse(namespace, label_selector, field_selector)
-
-        def request(endpoint: Endpoint) -> builtins.list[Raw]:
-            return [endpoint.decode(record) for record in self.store.list(endpoint, selection).records]
-
-        return await self._send("list", resource, None, request, Sent(None, namespace))
-
-    async def create(
-        self,
-        resource: Resource,
-        body: Raw,
-        namespace: str | None = None,
-        *,
-        manager: str | None = None,
-        dry_run: bool = False,
-        name: str | None = None,
-        subresource: str | None = None,
-    ) -> Raw:
-        def request(endpoint: Endpoint, sent: Raw) -> Raw:
-            options = _options(manager, subresource, dry_run)
-            if subresource:
-                return self.store.create_subresource(endpoint, name or "", namespace, sent, options)
-            return endpoint.decode(self.store.create(endpoint, _with_type_meta(endpoint, sent), namespace, options))
-
-        return await self._write("create", resource, subresource, request, Sent(name, namespace, body), lambda: 201)
-
-    async def apply(
-        self,
-        resource: Resource,
-        name: str,
-        namespace: str | None,
-        body: Raw,
-        *,
-        manager: str,
-        force: bool = False,
-    ) -> Raw:
-        is_new = False
-
-        def request(endpoint: Endpoint, sent: Raw) -> Raw:
-            nonlocal is_new
-            check_manager(manager, "Patch")
-            options = Options(manager=manager, force=force, drops_nulls=self._drops_nulls)
-            record, is_new = self.store.apply(endpoint, name, namespace, _with_type_meta(endpoint, sent), options)
-            return endpoint.decode(record)
-
-        return await self._write(
-            "apply", resource, None, request, Sent(name, namespace, body), lambda: 201 if is_new else 200
-        )
 
     async def scan(self, group: str) -> Sequence[Resource]:
         return [resource for resource in self.store.resources() if resource.group == group]
@@ -173,68 +159,6 @@ class SimulatedCluster:
     async def schema(self, resource: Resource) -> Raw | None:
         schema = self._endpoint(resource).version.schema
         return schema.source if schema is not None else None
-
-    async def patch(
-        self,
-        resource: Resource,
-        name: str,
-        namespace: str | None,
-        patch: Raw | Sequence[Raw],
-        *,
-        type: PatchType = "merge",
-        subresource: str | None = None,
-        manager: str | None = None,
-        dry_run: bool = False,
-    ) -> Raw:
-        def request(endpoint: Endpoint, sent: Any) -> Raw:
-            options = _options(manager, subresource, dry_run)
-            if subresource:
-                endpoint.require_subresource(subresource, name, "patch")
-            sent = payloads.checked_patch(type, sent, endpoint.kind.is_builtin)
-            if subresource == "scale":
-                record = self.store.get(endpoint, name, namespace)
-                wanted = scale.patched(endpoint, record, sent, type)
-                return scale.read(endpoint, scale.write(self.store, endpoint, record, wanted, options))
-            return endpoint.decode(self.store.patch(endpoint, name, namespace, sent, type, options))
-
-        return await self._write("patch", resource, subresource, request, Sent(name, namespace, patch))
-
-    async def replace(
-        self,
-        resource: Resource,
-        name: str,
-        namespace: str | None,
-        body: Raw,
-        *,
-        manager: str | None = None,
-    ) -> Raw:
-        def request(endpoint: Endpoint, sent: Raw) -> Raw:
-            given = _with_type_meta(endpoint, sent)
-            return endpoint.decode(self.store.replace(endpoint, name, namespace, given, _options(manager)))
-
-        return await self._write("update", resource, None, request, Sent(name, namespace, body))
-
-    async def delete(
-        self,
-        resource: Resource,
-        name: str,
-        namespace: str | None = None,
-        *,
-        uid: str | None = None,
-        propagation: Propagation = "background",
-        version: str | None = None,
-        grace_period: int | None = None,
-    ) -> Raw:
-        """Delete an object and return its last state, which has no `deletionTimestamp` if it was removed at once."""
-        options = DeleteOptions(
-            uid=uid, version=version, propagation=propagation.capitalize(), grace_period=grace_period
-        )
-
-        def request(endpoint: Endpoint) -> Raw:
-            return endpoint.decode(self.store.delete(endpoint, name, namespace, options).record)
-
-        body = {"preconditions": {"resourceVersion": version}} if version else None
-        return await self._send("delete", resource, None, request, Sent(name, namespace, body))
 
     async def watch(
         self,
@@ -249,14 +173,14 @@ class SimulatedCluster:
             selection = dataclasses.replace(selection, shards=self.store.shards(scope.shards))
         if since is None:
 
-            def request(endpoint: Endpoint) -> tuple[ListPage, Iterator[Raw]]:
+            def read(endpoint: Endpoint) -> tuple[ListPage, Iterator[Raw]]:
                 page = self.store.list(endpoint, selection)
                 bodies = map(endpoint.decode, page.records)
                 # A conversion webhook can be called only during the request.
                 return page, iter([*bodies]) if endpoint.has_converter else bodies
 
             yield Mark.BEGIN_LIST
-            page, bodies = await self._request("list", scope.resource, None, request)
+            page, bodies = await self._request(ApiRequest("list", scope.resource), read)
             endpoint = self._endpoint(scope.resource)
             while chunk := [(EventType.LISTED, body) for body in itertools.islice(bodies, self._chunk_size)]:
                 yield scope.trim(chunk)
@@ -279,10 +203,10 @@ class SimulatedCluster:
     ) -> AsyncGenerator[Batch]:
         wakeup = Wakeup()
 
-        def request(endpoint: Endpoint) -> tuple[Endpoint, Watcher]:
+        def start(endpoint: Endpoint) -> tuple[Endpoint, Watcher]:
             return endpoint, self.store.watch(endpoint, selection, version, wakeup.wake)
 
-        endpoint, watcher = await self._request("watch", resource, None, request)
+        endpoint, watcher = await self._request(ApiRequest("watch", resource), start)
         stream = WatchFaults(resource.plural, wakeup.fail, wakeup.wake)
         self.faults.opened(stream)
         try:
@@ -352,86 +276,41 @@ class SimulatedCluster:
             for watcher in watchers:
                 watcher.close()
 
-    async def _write[T](
-        self,
-        verb: str,
-        resource: Resource,
-        subresource: str | None,
-        request: Callable[[Endpoint, Any], T],
-        sent: Sent,
-        status: Callable[[], int] = lambda: 200,
-    ) -> T:
-        """
-        Execute a write request. As in the HTTP client, the body is serialized and Secret data is redacted from errors.
-        """
-        data = serialize(sent.body, is_apply=verb == "apply")
-
-        def receive(endpoint: Endpoint) -> T:
-            payloads.check_size(len(data))
-            return request(endpoint, payloads.decode(data, is_apply=verb == "apply"))
-
-        try:
-            return await self._send(verb, resource, subresource, receive, sent, status)
-        except ApiError as error:
-            if (resource.group, resource.plural) == ("", "secrets"):
-                redact_error(error, sent.body)
-            raise
-
-    async def _send[T](
-        self,
-        verb: str,
-        resource: Resource,
-        subresource: str | None,
-        request: Callable[[Endpoint], T],
-        sent: Sent,
-        status: Callable[[], int] = lambda: 200,
-    ) -> T:
+    async def _send[T](self, request: ApiRequest, execute: Execute[T], status: Callable[[], int] = lambda: 200) -> T:
         """Execute a request in the span that it would have over HTTP. `status` returns the code of its success."""
         path = None
         if _tracing.is_enabled():
             with contextlib.suppress(ValueError):  # the HTTP client does not send a request with such a name
-                path = resource.path(sent.namespace, sent.name, subresource)
+                path = request.resource.path(request.namespace, request.name, request.subresource)
         if path is None:
-            return await self._request(verb, resource, subresource, request, sent=sent)
-        with _tracing.client_span(_METHODS.get(verb, verb.upper()), None, path) as traced:
+            return await self._request(request, execute)
+        with _tracing.client_span(HTTP_METHODS[request.verb], None, path) as traced:
             try:
-                response = await self._request(verb, resource, subresource, request, sent=sent)
+                response = await self._request(request, execute)
             except ApiError as error:
                 _tracing.note_status(traced, error.status)
                 raise
             _tracing.note_status(traced, status())
             return response
 
-    async def _request[T](
-        self,
-        verb: str,
-        resource: Resource,
-        subresource: str | None,
-        request: Callable[[Endpoint], T],
-        *,
-        sent: Sent = NOTHING_SENT,
-    ) -> T:
-        """Execute a request, applying any injected fault. `sent` lets a subclass choose a fault for it."""
-        fault = self.faults.take(verb, resource.plural, subresource)
+    async def _request[T](self, request: ApiRequest, execute: Execute[T]) -> T:
+        """Carry any request to the server, also that of a watch or of an HTTP client, applying any injected fault."""
+        fault = self.faults.take(request.verb, request.resource.plural, request.subresource)
         # Always yield to the event loop, as a real request would.
         await asyncio.sleep(fault.delay)
-        return await transport.run(self.store.webhooks, lambda: self._execute(fault, resource, request), self.user)
+        return await transport.run(self.store.webhooks, lambda: self._execute(fault, request, execute), self.user)
 
-    def _execute[T](self, fault: Fault, resource: Resource, request: Callable[[Endpoint], T]) -> T:
+    def _execute[T](self, fault: Fault, request: ApiRequest, execute: Execute[T]) -> T:
         """Execute a request, unless the fault that a test injected rejects the request or drops its response."""
         if fault.error is not None:
             raise fault.error
-        response = request(self._endpoint(resource))
+        response = execute(self._endpoint(request.resource))
         if fault.reply_lost:
             raise ApiError.of(0, message="the response was lost")
         return response
 
     def _endpoint(self, resource: Resource) -> Endpoint:
         return self.store.endpoint(resource.group, resource.version, resource.plural)
-
-
-def _options(manager: str | None, subresource: str | None = None, dry_run: bool = False) -> Options:
-    return Options(manager=manager or _MANAGER, subresource=subresource or "", dry_run=dry_run)
 
 
 def _parse_version(text: str) -> int:

@@ -1,23 +1,20 @@
 """Connect a simulated operator process to the simulated API server."""
 
 import asyncio
-import builtins
 import contextlib
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from typing import Any
 
-from opkit._apiserver.cluster import NOTHING_SENT, Sent, SimulatedCluster
+from opkit._apiserver.cluster import Execute, SimulatedCluster
 from opkit._apiserver.faults import Fault
-from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.store import ClusterStore
 from opkit._apiserver.webhooks.exchange import Exchange
-from opkit._core.api.body import Raw
-from opkit._core.api.protocol import Batch, WatchScope
+from opkit._core.api.protocol import ApiRequest, Batch, WatchScope
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._runtime.observers.observer import Write
 from opkit.errors import ApiError
 from opkit.testing._guesses import PlaceholderCrds
-from opkit.testing._request_attributes import Attributes, of_call, selected_name
+from opkit.testing._request_attributes import Attributes, of_request
 from opkit.testing._usage import REQUESTS
 lazy from opkit.testing._http import client
 lazy from opkit.testing._http.messages import Response
@@ -74,40 +71,22 @@ class ProcessConnection(SimulatedCluster):
             await asyncio.sleep(0)
             raise
 
-    async def list(
-        self,
-        resource: Resource,
-        namespace: str | None = None,
-        label_selector: str | None = None,
-        field_selector: str | None = None,
-    ) -> builtins.list[Raw]:
-        await self.authorize(of_call("list", resource, None, namespace, selected_name(field_selector)))
-        return await super().list(resource, namespace, label_selector, field_selector)
-
     def watch(self, scope: WatchScope, **options: Any) -> AsyncGenerator[Batch]:
         batches = super().watch(scope, **options)
         return batches if self.authorizer is None else self._authorized_watch(scope, batches)
 
     async def _authorized_watch(self, scope: WatchScope, batches: AsyncGenerator[Batch]) -> AsyncGenerator[Batch]:
-        name = selected_name(scope.field_selector)
         async with contextlib.aclosing(batches):
             for verb in ("list", "watch"):
-                await self.authorize(of_call(verb, scope.resource, None, scope.namespace, name))
+                request = ApiRequest(verb, scope.resource, None, scope.namespace, field_selector=scope.field_selector)
+                await self.authorize(of_request(request))
             async for batch in batches:
                 yield batch
 
-    async def _send[T](
-        self,
-        verb: str,
-        resource: Resource,
-        subresource: str | None,
-        request: Callable[[Endpoint], T],
-        sent: Sent,
-        status: Callable[[], int] = lambda: 200,
-    ) -> T:
-        if self.authorizer is not None and verb != "list":  # only `list` has the field selector
-            await self.authorize(of_call(verb, resource, subresource, sent.namespace, sent.name), sent.body)
-        return await super()._send(verb, resource, subresource, request, sent, status)
+    async def _send[T](self, request: ApiRequest, execute: Execute[T], status: Callable[[], int] = lambda: 200) -> T:
+        if self.authorizer is not None:
+            await self.authorize(of_request(request), request.body)
+        return await super()._send(request, execute, status)
 
     async def request(
         self,
@@ -131,19 +110,18 @@ class ProcessConnection(SimulatedCluster):
         await asyncio.sleep(0)
         return read()
 
-    def request_now[T](
-        self, verb: str, resource: Resource, subresource: str | None, request: Callable[[Endpoint], T], *, sent: Sent
-    ) -> T:
+    def request_now[T](self, request: ApiRequest, execute: Execute[T]) -> T:
         """Execute a request for a caller that blocks the event loop, and for which no time can pass."""
-        REQUESTS.note(verb, resource, subresource)
-        return self._execute_now(self.faults.take(verb, resource.plural, subresource), resource, request)
+        REQUESTS.note(request)
+        fault = self.faults.take(request.verb, request.resource.plural, request.subresource)
+        return self._execute_now(fault, request, execute)
 
-    def _execute_now[T](self, fault: Fault, resource: Resource, request: Callable[[Endpoint], T]) -> T:
-        exchange = Exchange(self.store.webhooks.dispatcher, lambda: self._execute(fault, resource, request), self.user)
+    def _execute_now[T](self, fault: Fault, request: ApiRequest, execute: Execute[T]) -> T:
+        exchange = Exchange(self.store.webhooks.dispatcher, lambda: self._execute(fault, request, execute), self.user)
         if not exchange.attempt():
             raise RuntimeError(
-                f"can't send this request for {resource.plural} here, because it needs a webhook that can't run while "
-                "the client blocks: send it from a synchronous handler's own thread, or await an async client"
+                f"can't send this request for {request.resource.plural} here, because it needs a webhook that can't "
+                "run while the client blocks: send it from a synchronous handler's own thread, or await an async client"
             )
         return exchange.result()
 
@@ -151,12 +129,10 @@ class ProcessConnection(SimulatedCluster):
         """Make all further API requests fail, because the simulated process was killed."""
         self.is_cut = True
 
-    async def _request(
-        self, verb: str, resource: Resource, subresource: str | None, request: Any, *, sent: Sent = NOTHING_SENT
-    ) -> Any:
+    async def _request[T](self, request: ApiRequest, execute: Execute[T]) -> T:
         self.check()
-        REQUESTS.note(verb, resource, subresource)
-        return await super()._request(verb, resource, subresource, request)
+        REQUESTS.note(request)
+        return await super()._request(request, execute)
 
     def check(self) -> None:
         """Raise `ApiError` if the process was killed."""

@@ -4,7 +4,8 @@ import dataclasses
 from collections.abc import Callable, Collection, Mapping
 from typing import Any
 
-from opkit.testing._interception import Interference, Request
+from opkit._core.api.protocol import ApiRequest
+from opkit.testing._interception import Interference
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -39,7 +40,7 @@ class Hooks:
         """Return what the test gets for a value that it has read, such as the result of `calls()`."""
         return value
 
-    def on_request(self, request: Request) -> Interference | None:
+    def on_request(self, request: ApiRequest) -> Interference | None:
         """Decide what happens to one of the operator's API requests."""
         return None
 

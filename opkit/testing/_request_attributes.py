@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from opkit._core.api.resource import Resource
+from opkit._core.api.protocol import ApiRequest
 from opkit._core.api.selector import FieldSelector
 
 HTTP_VERBS = {"POST": "create", "PUT": "update", "PATCH": "patch", "DELETE": "delete"}
@@ -32,14 +32,14 @@ class Attributes(NamedTuple):
         return ("create", "patch") if self.verb == "apply" else (self.verb,)
 
 
-def of_call(
-    verb: str, resource: Resource, subresource: str | None, namespace: str | None = None, name: str | None = None
-) -> Attributes:
+def of_request(request: ApiRequest) -> Attributes:
     """Return the attributes of a request of opkit's client."""
+    resource, namespace, is_collection = request.resource, request.namespace, request.verb in ("list", "watch")
+    name = _selected_name(request.field_selector) if is_collection else request.name
     if not resource.namespaced:
         # A Namespace counts as being in itself, because its name is in that place of the URL.
-        namespace = name if resource.kind_key == ("", "namespaces") and verb not in ("list", "watch") else None
-    return Attributes(verb, resource.group, resource.plural, subresource, namespace or None, name)
+        namespace = name if resource.kind_key == ("", "namespaces") and not is_collection else None
+    return Attributes(request.verb, resource.group, resource.plural, request.subresource, namespace or None, name)
 
 
 def of_url(
@@ -65,7 +65,7 @@ def of_url(
     subresource = rest[2] if len(rest) > 2 else None
     if name is None and verb == "get":
         verb = "watch" if is_watch else "list"
-        name = selected_name(field_selector)
+        name = _selected_name(field_selector)
     elif name is None and verb == "delete":
         verb = "deletecollection"
     elif verb == "patch" and is_apply and name and not subresource:  # the apply of a subresource creates nothing
@@ -73,7 +73,7 @@ def of_url(
     return Attributes(verb, group, rest[0], subresource, namespace, name)
 
 
-def selected_name(field_selector: str | None) -> str | None:
+def _selected_name(field_selector: str | None) -> str | None:
     """Return the name to which a field selector limits a list or watch, which `resourceNames` can then allow."""
     try:
         terms = FieldSelector.parse(field_selector).terms

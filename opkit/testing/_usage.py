@@ -6,10 +6,9 @@ The requests of opkit's own leader election are omitted, because `opkit generate
 
 from collections.abc import Iterable
 
-from opkit._core.api.protocol import is_optional_request
-from opkit._core.api.resource import Resource
+from opkit._core.api.protocol import ApiRequest, is_optional_request
 from opkit._runtime.handlers.run import current_run
-from opkit.testing._request_attributes import Attributes, of_call
+from opkit.testing._request_attributes import Attributes, of_request
 
 Request = tuple[str, str, str]
 """An API request as RBAC sees it: the API group, the resource or `resource/subresource`, and the verb."""
@@ -24,11 +23,11 @@ class Requests:
         self.seen: set[Request] = set()
         self.is_on = False
 
-    def note(self, verb: str, resource: Resource, subresource: str | None) -> None:
+    def note(self, request: ApiRequest) -> None:
         """Record a request of opkit's client, unless it is optional or part of leader election."""
-        is_own = resource.group in _OWN_GROUPS and current_run.get() is None
+        is_own = request.resource.group in _OWN_GROUPS and current_run.get() is None
         if self.is_on and not is_own and not is_optional_request.get():
-            self.add(of_call(verb, resource, subresource))
+            self.add(of_request(request))
 
     def add(self, request: Attributes) -> None:
         """Record a request of any client."""

@@ -5,12 +5,13 @@ Define the API client interface that the runtime uses.
 `opkit.ApiError`, which is `Unreachable` if there was no response.
 """
 
+import abc
 import contextlib
 import contextvars
 import dataclasses
 import enum
-from collections.abc import AsyncGenerator, Callable, Iterable, Iterator, Mapping, Sequence
-from typing import Literal, Protocol
+from collections.abc import AsyncGenerator, Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
+from typing import Any, Literal, NamedTuple
 
 from opkit._core.api.body import Raw
 from opkit._core.api.resource import Resource, ResourceSelector
@@ -20,6 +21,16 @@ PatchType = Literal["merge", "json", "strategic"]
 
 Propagation = Literal["background", "foreground", "orphan"]
 """The propagation policy for the dependents of a deleted object."""
+
+HTTP_METHODS = {
+    "get": "GET",
+    "list": "GET",
+    "create": "POST",
+    "update": "PUT",
+    "patch": "PATCH",
+    "apply": "PATCH",
+    "delete": "DELETE",
+}
 
 is_optional_request = contextvars.ContextVar("opkit_optional_request", default=False)
 """A flag that is true during an API request that has a fallback, so that RBAC checks in tests don't require it."""
@@ -208,30 +219,66 @@ class Lookups:
             listener()
 
 
-class ClusterApi(Protocol):
-    """Access a Kubernetes API server."""
+class ApiRequest(NamedTuple):
+    """Describe one API request for an object or a collection."""
 
-    async def resolve(self, selector: ResourceSelector) -> Resource:
-        """
-        Return the API resource that a selector names. Raises `ApiError` if it names none or several.
-        """
+    verb: str
+    """An RBAC verb, or `apply` for a server-side apply."""
+    resource: Resource
+    name: str | None = None
+    namespace: str | None = None
+    subresource: str | None = None
+    body: Any = None
+    """An object, a patch, or the DeleteOptions of a deletion."""
+    manager: str | None = None
+    dry_run: bool = False
+    force: bool = False
+    patch_type: PatchType = "merge"
+    label_selector: str | None = None
+    field_selector: str | None = None
+    log: LogOptions | None = None
+    """The options of a request for a container's log, whose response is bytes."""
 
-    async def get(
+    @property
+    def is_write(self) -> bool:
+        return self.verb in ("create", "update", "patch", "apply", "delete", "deletecollection")
+
+
+type _Response[T] = Coroutine[Any, Any, T]
+
+
+class ClusterApi(abc.ABC):
+    """
+    Access a Kubernetes API server.
+
+    Each verb builds an `ApiRequest` for `send`. The verbs are not `async`, so that they add no frame to a stack.
+    """
+
+    @abc.abstractmethod
+    async def send(self, request: ApiRequest) -> Any:
+        """Send a request, and return the response that its verb's method describes."""
+
+    def get(
         self, resource: Resource, name: str, namespace: str | None = None, *, subresource: str | None = None
-    ) -> Raw: ...
+    ) -> _Response[Raw]:
+        return self.send(ApiRequest("get", resource, name, namespace, subresource))
 
-    async def logs(self, pods: Resource, name: str, namespace: str | None, options: LogOptions) -> bytes:
+    def logs(self, pods: Resource, name: str, namespace: str | None, options: LogOptions) -> _Response[bytes]:
         """Return a container's log. It has at most `options.limit_bytes`, even if the server sends more."""
+        return self.send(ApiRequest("get", pods, name, namespace, "log", log=options))
 
-    async def list(
+    def list(
         self,
         resource: Resource,
         namespace: str | None = None,
         label_selector: str | None = None,
         field_selector: str | None = None,
-    ) -> Sequence[Raw]: ...
+    ) -> _Response[Sequence[Raw]]:
+        return self.send(
+            ApiRequest("list", resource, None, namespace, label_selector=label_selector, field_selector=field_selector)
+        )
 
-    async def create(
+    def create(
         self,
         resource: Resource,
         body: Raw,
@@ -241,33 +288,22 @@ class ClusterApi(Protocol):
         dry_run: bool = False,
         name: str | None = None,
         subresource: str | None = None,
-    ) -> Raw:
+    ) -> _Response[Raw]:
         """
         Create an object. As in all writes, `manager` is the field manager.
 
         A `dry_run` is validated but not persisted. With `subresource`, the body is posted to that subresource of the
         object `name`, as for an Eviction.
         """
+        return self.send(ApiRequest("create", resource, name, namespace, subresource, body, manager, dry_run))
 
-    async def apply(
-        self,
-        resource: Resource,
-        name: str,
-        namespace: str | None,
-        body: Raw,
-        *,
-        manager: str,
-        force: bool = False,
-    ) -> Raw:
+    def apply(
+        self, resource: Resource, name: str, namespace: str | None, body: Raw, *, manager: str, force: bool = False
+    ) -> _Response[Raw]:
         """Send a server-side apply with `manager` as the field manager."""
+        return self.send(ApiRequest("apply", resource, name, namespace, body=body, manager=manager, force=force))
 
-    async def scan(self, group: str) -> Sequence[Resource]:
-        """Return the resources in all versions of an API group."""
-
-    async def schema(self, resource: Resource) -> Raw | None:
-        """Return the OpenAPI v3 schema of a resource, or `None` if the server has not published one."""
-
-    async def patch(
+    def patch(
         self,
         resource: Resource,
         name: str,
@@ -278,19 +314,17 @@ class ClusterApi(Protocol):
         subresource: str | None = None,
         manager: str | None = None,
         dry_run: bool = False,
-    ) -> Raw: ...
+    ) -> _Response[Raw]:
+        return self.send(
+            ApiRequest("patch", resource, name, namespace, subresource, patch, manager, dry_run, patch_type=type)
+        )
 
-    async def replace(
-        self,
-        resource: Resource,
-        name: str,
-        namespace: str | None,
-        body: Raw,
-        *,
-        manager: str | None = None,
-    ) -> Raw: ...
+    def replace(
+        self, resource: Resource, name: str, namespace: str | None, body: Raw, *, manager: str | None = None
+    ) -> _Response[Raw]:
+        return self.send(ApiRequest("update", resource, name, namespace, body=body, manager=manager))
 
-    async def delete(
+    def delete(
         self,
         resource: Resource,
         name: str,
@@ -300,14 +334,35 @@ class ClusterApi(Protocol):
         propagation: Propagation = "background",
         version: str | None = None,
         grace_period: int | None = None,
-    ) -> Raw:
+    ) -> _Response[Raw]:
         """
         Delete an object. If it has another UID or resource version than a given `uid` or `version`, the request
         fails with 409. `grace_period` is in seconds, and `None` means the object's own.
 
         The propagation policy is always sent, because the default differs by kind: Jobs would orphan their Pods.
         """
+        options: Raw = {"apiVersion": "v1", "kind": "DeleteOptions", "propagationPolicy": propagation.capitalize()}
+        if uid is not None:
+            options["preconditions"] = {"uid": uid}
+        if version is not None:
+            options.setdefault("preconditions", {})["resourceVersion"] = version
+        if grace_period is not None:
+            options["gracePeriodSeconds"] = grace_period
+        return self.send(ApiRequest("delete", resource, name, namespace, body=options))
 
+    @abc.abstractmethod
+    async def resolve(self, selector: ResourceSelector) -> Resource:
+        """Return the API resource that a selector names. Raises `ApiError` if it names none or several."""
+
+    @abc.abstractmethod
+    async def scan(self, group: str) -> Sequence[Resource]:
+        """Return the resources in all versions of an API group."""
+
+    @abc.abstractmethod
+    async def schema(self, resource: Resource) -> Raw | None:
+        """Return the OpenAPI v3 schema of a resource, or `None` if the server has not published one."""
+
+    @abc.abstractmethod
     def watch(
         self,
         scope: WatchScope,
@@ -329,6 +384,7 @@ class ClusterApi(Protocol):
         status 410 if `since` is too old, and `Unreachable` if nothing arrives for `inactivity_timeout` seconds.
         """
 
+    @abc.abstractmethod
     def topology(
         self,
         selectors: frozenset[ResourceSelector],

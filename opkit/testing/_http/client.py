@@ -7,24 +7,21 @@ import urllib.parse
 from collections.abc import AsyncGenerator, Callable, Mapping
 from typing import Any, Protocol
 
-from opkit._apiserver.cluster import NOTHING_SENT, Sent
+from opkit._apiserver.cluster import Execute
 from opkit._apiserver.http import queries, views
-from opkit._apiserver.http.routes import Route
 from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.storage.watchers import Selection
 from opkit._apiserver.store import ClusterStore
 from opkit._client.timeouts import REQUEST_TIMEOUT, RESPONSE_TIMEOUT
 from opkit._client.transport.responses import response_error
 from opkit._core.api.body import Raw, metadata, serialize
-from opkit._core.api.protocol import Batch, Mark
+from opkit._core.api.protocol import ApiRequest, Batch, Mark
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._runtime.observers.observer import Write
 from opkit.errors import ApiError, Unreachable
 from opkit.testing._http.messages import Request, Response, respond
 from opkit.testing._http.timeouts import response_timeout
 from opkit.testing._request_attributes import Attributes
-
-_READS = frozenset({"get", "list", "watch"})
 
 
 class Connection(Protocol):
@@ -46,13 +43,9 @@ class Connection(Protocol):
 
     async def converting[T](self, read: Callable[[], T]) -> T: ...
 
-    async def _request[T](
-        self, verb: str, resource: Resource, subresource: str | None, request: Callable[[Endpoint], T], *, sent: Sent
-    ) -> T: ...
+    async def _request[T](self, request: ApiRequest, execute: Execute[T]) -> T: ...
 
-    def request_now[T](
-        self, verb: str, resource: Resource, subresource: str | None, request: Callable[[Endpoint], T], *, sent: Sent
-    ) -> T: ...
+    def request_now[T](self, request: ApiRequest, execute: Execute[T]) -> T: ...
 
     def _changes(
         self, resource: Resource, selection: Selection, version: int, inactivity_timeout: float | None, /
@@ -89,16 +82,13 @@ async def send(connection: Connection, request: Request, timeout: float | None =
     token = response_timeout.set(max(timeout or 0, REQUEST_TIMEOUT))
     try:
         async with asyncio.timeout_at(deadline):
-            route = exchange.begin()
-            await connection.authorize(request.attributes, exchange.sent.body)
-            if route is None:
+            sent = exchange.begin()
+            await connection.authorize(request.attributes, sent and sent.body)
+            if sent is None:
                 return await connection.discover(lambda: respond(connection.store, request))
-            verb = request.verb(route)
-            if verb == "watch":
-                return await _watch(connection, request, route, deadline)
-            await connection._request(
-                verb, route.endpoint.resource(), route.subresource or None, exchange.execute, sent=exchange.sent
-            )
+            if sent.verb == "watch":
+                return await _watch(connection, request, sent, deadline)
+            await connection._request(sent, exchange.execute)
     except ApiError as error:
         return exchange.failed(error)
     except TimeoutError:
@@ -112,19 +102,16 @@ def send_now(connection: Connection, request: Request) -> Response:
     """Send a request for a caller that blocks the event loop. Raises `OSError` if there is no response."""
     exchange = _Exchange(connection, request)
     try:
-        route = exchange.begin()
-        connection.authorize_now(request.attributes, exchange.sent.body)
-        if route is None:
+        sent = exchange.begin()
+        connection.authorize_now(request.attributes, sent and sent.body)
+        if sent is None:
             return respond(connection.store, request)
-        verb = request.verb(route)
-        if verb == "watch":
+        if sent.verb == "watch":
             raise RuntimeError(
-                f"can't watch {route.endpoint.kind.plural} with a blocking client here, because virtual time would "
+                f"can't watch {sent.resource.plural} with a blocking client here, because virtual time would "
                 "stop: watch in a synchronous handler's own thread, or use an async client"
             )
-        connection.request_now(
-            verb, route.endpoint.resource(), route.subresource or None, exchange.execute, sent=exchange.sent
-        )
+        connection.request_now(sent, exchange.execute)
     except ApiError as error:
         return exchange.failed(error)
     return exchange.response
@@ -134,25 +121,24 @@ class _Exchange:
     """Carry one request to the simulated API server, and keep its response."""
 
     response: Response
-    sent = NOTHING_SENT
 
     def __init__(self, connection: Connection, request: Request) -> None:
         self._connection = connection
         self._request = request
         self._rejection: ApiError | None = None
 
-    def begin(self) -> Route | None:
-        """Resolve the request's path, and report the request if it is a write."""
+    def begin(self) -> ApiRequest | None:
+        """Parse the request, and report it if it is a write. Return `None` if it names no resource."""
         connection, request = self._connection, self._request
         connection.check()
         route = request.route(connection.store)
         if route is None:
             return None
-        verb = request.verb(route)
-        self.sent = Sent(route.name, route.namespace, None if verb in _READS else request.payload())
-        if verb in _READS:
-            return route
-        body, resource = self.sent.body, route.endpoint.resource()
+        verb, resource = request.verb(route), route.endpoint.resource()
+        sent = ApiRequest(verb, resource, route.name, route.namespace, route.subresource or None)
+        if not sent.is_write:
+            return sent
+        body = request.payload()
         raw: Raw = body if isinstance(body, dict) else {}
         if verb != "delete" and not route.subresource and isinstance(kind := raw.get("kind"), str) and kind.isalnum():
             connection.learn(ResourceSelector(kind, resource.group, resource.version))
@@ -162,8 +148,8 @@ class _Exchange:
         if (resource.plural, raw.get("reason")) != ("events", "Logging"):
             name = route.name or (metadata(raw).get("name") if isinstance(raw.get("metadata"), dict) else None)
             verb = "replace" if verb == "update" else verb
-            connection.on_write(Write(verb, resource, name, route.namespace, route.subresource or None, body))
-        return route
+            connection.on_write(Write(verb, resource, name, route.namespace, sent.subresource, body))
+        return sent._replace(body=body)
 
     def execute(self, _endpoint: Endpoint) -> Any:
         """Let the server respond. Return the written object, or raise `ApiError`, as opkit's own requests do."""
@@ -181,10 +167,11 @@ class _Exchange:
         return self.response if error is self._rejection else Response.of(error)
 
 
-async def _watch(connection: Connection, request: Request, route: Route, deadline: float | None) -> Response:
+async def _watch(connection: Connection, request: Request, sent: ApiRequest, deadline: float | None) -> Response:
     """Open a watch, and start the task that adds its events to the response."""
-    store, endpoint = connection.store, route.endpoint
-    query = queries.parse_list(request.as_aiohttp(), route.namespace, store.shards)
+    store, resource = connection.store, sent.resource
+    endpoint = store.endpoint(resource.group, resource.version, resource.plural)
+    query = queries.parse_list(request.as_aiohttp(), sent.namespace, store.shards)
     response, version = Response(200), query.version or store.version
     if query.initial_events:
         view = views.FullView(endpoint)
@@ -200,7 +187,7 @@ async def _watch(connection: Connection, request: Request, route: Route, deadlin
     opened = asyncio.get_running_loop().create_future()
 
     async def forward() -> None:
-        async with contextlib.aclosing(connection._changes(endpoint.resource(), query.selection, version, None)) as all:
+        async with contextlib.aclosing(connection._changes(resource, query.selection, version, None)) as all:
             async for batch in all:
                 if not opened.done():
                     opened.set_result(None)

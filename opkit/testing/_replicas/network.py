@@ -18,7 +18,7 @@ from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
 from typing import Any, Protocol
 
 from opkit._apiserver import topology
-from opkit._apiserver.cluster import NOTHING_SENT, Sent, bookmark
+from opkit._apiserver.cluster import Execute, bookmark
 from opkit._apiserver.faults import Fault, FaultPlan
 from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.storage.watchers import BOOKMARK_INTERVAL, Selection, Watcher
@@ -27,7 +27,7 @@ from opkit._apiserver.wakeup import Wakeup
 from opkit._apiserver.webhooks.exchange import Exchange
 from opkit._client.timeouts import DISCOVERY_TIMEOUT, REQUEST_TIMEOUT
 from opkit._core.api.body import identity
-from opkit._core.api.protocol import Batch, Lookups, Topology
+from opkit._core.api.protocol import ApiRequest, Batch, Lookups, Topology
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._runtime.handlers.run import current_run
 from opkit._runtime.protection.usage_graph import is_in_use_finalizer
@@ -160,12 +160,10 @@ Pump = Callable[[], None]
 
 
 @dataclasses.dataclass(slots=True, eq=False)
-class NetworkRequest:
+class Message:
     """Represent one API request in flight on the simulated network."""
 
-    verb: str
-    resource: Resource
-    subresource: str | None
+    request: ApiRequest
     begin: Callable[[Fault], Exchange[Any]]
     """The callback that prepares the execution of the request in the API server."""
     reply: Callable[[Any], None]
@@ -188,7 +186,7 @@ class SimulatedApiServer:
         self.faults = faults
         self._rng = rng
         self._feeds: dict[WatchFeed, None] = {}
-        self._hanging: list[NetworkRequest] = []
+        self._hanging: list[Message] = []
         self.is_down = False
 
     @property
@@ -208,34 +206,35 @@ class SimulatedApiServer:
         """Resume serving requests."""
         self.is_down = False
         hanging, self._hanging = self._hanging, []
-        for request in hanging:
-            request.reply(_closed())
+        for message in hanging:
+            message.reply(_closed())
 
-    def receive(self, request: NetworkRequest) -> None:
+    def receive(self, message: Message) -> None:
         """Execute an API request that has arrived, unless its client has disconnected or the server is down."""
-        if request.closed + RESET <= self._timeline.now:
+        if message.closed + RESET <= self._timeline.now:
             return
         if self.is_down:
             if self._rng is not None and self._rng.random() < 0.5:
-                self._hanging.append(request)
+                self._hanging.append(message)
             else:
-                request.reply(ApiError.of(0, message="the connection was refused"))
+                message.reply(ApiError.of(0, message="the connection was refused"))
             return
+        request = message.request
         fault = self.faults.take(request.verb, request.resource.plural, request.subresource)
         if fault.delay:
-            self._timeline.after(fault.delay, functools.partial(self._execute_and_reply, request, fault))
+            self._timeline.after(fault.delay, functools.partial(self._execute_and_reply, message, fault))
         else:
-            self._execute_and_reply(request, fault)
+            self._execute_and_reply(message, fault)
 
-    def _execute_and_reply(self, request: NetworkRequest, fault: Fault) -> None:
-        exchange = request.begin(fault)
+    def _execute_and_reply(self, message: Message, fault: Fault) -> None:
+        exchange = message.begin(fault)
 
         def reply() -> None:
             try:
                 response = exchange.result()
             except ApiError as error:
                 response = error
-            request.reply(response)
+            message.reply(response)
 
         if exchange.attempt():
             reply()
@@ -299,8 +298,6 @@ def _closed() -> ApiError:
     return ApiError.of(0, message="the connection was closed")
 
 
-_READS = frozenset({"get", "list", "watch", "discover"})
-
 OnWrite = Callable[[str, str, str | None, Any], None]
 """
 A callback for each executed API write. It gets the verb, the resource's plural, the UID of the object being reconciled
@@ -354,29 +351,18 @@ class NetworkConnection(ProcessConnection):
         if not self.is_cut:
             self._pod.receive(callback)
 
-    async def _request[T](
-        self,
-        verb: str,
-        resource: Resource,
-        subresource: str | None,
-        request: Callable[[Endpoint], T],
-        within: float | None = None,
-        *,
-        sent: Sent = NOTHING_SENT,
-    ) -> T:
+    async def _request[T](self, request: ApiRequest, execute: Execute[T], within: float | None = None) -> T:
         self.check()
-        if verb != "discover":  # which needs no RBAC permission
-            REQUESTS.note(verb, resource, subresource)
+        if request.verb != "discover":  # which needs no RBAC permission
+            REQUESTS.note(request)
         loop = asyncio.get_running_loop()
         response: asyncio.Future[T] = loop.create_future()
-        if verb not in _READS and not _edits_protection(sent.body):
-            request = self._with_write_callback(verb, request)
-        message = NetworkRequest(
-            verb,
-            resource,
-            subresource,
+        if request.is_write and not _edits_protection(request.body):
+            execute = self._with_write_callback(request.verb, execute)
+        message = Message(
+            request,
             begin=lambda fault: Exchange(
-                self.store.webhooks.dispatcher, lambda: self._execute(fault, resource, request), self.user
+                self.store.webhooks.dispatcher, lambda: self._execute(fault, request, execute), self.user
             ),
             reply=lambda result: self._reply(functools.partial(_settle, response, result)),
         )
@@ -391,30 +377,29 @@ class NetworkConnection(ProcessConnection):
                 message.closed = self._server.now
 
     async def discover[T](self, read: Callable[[], T]) -> T:
-        return await self._request(
-            "discover", self.store.endpoint(*topology.WATCHED[0]).resource(), None, lambda _: read()
-        )
+        return await self._request(self._discovery_request(), lambda _: read())
 
-    def request_now[T](
-        self, verb: str, resource: Resource, subresource: str | None, request: Callable[[Endpoint], T], *, sent: Sent
-    ) -> T:
-        REQUESTS.note(verb, resource, subresource)
+    def _discovery_request(self) -> ApiRequest:
+        return ApiRequest("discover", self.store.endpoint(*topology.WATCHED[0]).resource())
+
+    def request_now[T](self, request: ApiRequest, execute: Execute[T]) -> T:
+        REQUESTS.note(request)
         if self._pod.requests.is_cut or self._server.is_down:
             raise ApiError.of(0, message="the API server is unreachable")
-        fault = self._server.faults.take(verb, resource.plural, subresource)
+        fault = self._server.faults.take(request.verb, request.resource.plural, request.subresource)
         if self._pod.replies.is_cut:
             fault = Fault(error=fault.error and _closed(), reply_lost=True)
-        return self._execute_now(
-            fault, resource, request if verb in _READS else self._with_write_callback(verb, request)
-        )
+        if request.is_write:
+            execute = self._with_write_callback(request.verb, execute)
+        return self._execute_now(fault, request, execute)
 
-    def _with_write_callback[T](self, verb: str, request: Callable[[Endpoint], T]) -> Callable[[Endpoint], T]:
+    def _with_write_callback[T](self, verb: str, write: Execute[T]) -> Execute[T]:
         """Wrap an API write so that it is reported to `on_write` at the moment when the server executes it."""
         run = current_run.get()
         sent_for = identity(run.raw) if run is not None else None
 
         def execute(endpoint: Endpoint) -> T:
-            response = request(endpoint)
+            response = write(endpoint)
             self._on_write(verb, endpoint.kind.plural, sent_for, response)
             return response
 
@@ -425,7 +410,7 @@ class NetworkConnection(ProcessConnection):
     ) -> AsyncGenerator[Batch]:
         with self._feed() as (inbox, feed):
 
-            def request(endpoint: Endpoint) -> Endpoint:
+            def start(endpoint: Endpoint) -> Endpoint:
                 def pump() -> None:
                     if seen := watcher.drain():
                         feed.send(seen)
@@ -440,7 +425,7 @@ class NetworkConnection(ProcessConnection):
 
             self.pending_watches += 1
             try:
-                endpoint = await self._request("watch", resource, None, request, timeout or REQUEST_TIMEOUT)
+                endpoint = await self._request(ApiRequest("watch", resource), start, timeout or REQUEST_TIMEOUT)
             finally:
                 self.pending_watches -= 1
             yield ()  # the watch is accepted
@@ -467,7 +452,7 @@ class NetworkConnection(ProcessConnection):
     ) -> AsyncGenerator[Topology]:
         with self._feed() as (inbox, feed), contextlib.ExitStack() as stack:
 
-            def request(endpoint: Endpoint) -> None:
+            def start(endpoint: Endpoint) -> None:
                 last: Topology | None = None
 
                 def pump() -> None:
@@ -487,8 +472,7 @@ class NetworkConnection(ProcessConnection):
                 stack.enter_context((lookups or Lookups()).notifying(pump))
                 pump()
 
-            crds = self.store.endpoint(*topology.WATCHED[0]).resource()
-            await self._request("discover", crds, None, request, DISCOVERY_TIMEOUT)
+            await self._request(self._discovery_request(), start, DISCOVERY_TIMEOUT)
             while (item := await inbox.next(None)) is not None:
                 yield item
 

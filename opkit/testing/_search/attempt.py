@@ -10,13 +10,14 @@ from typing import Any
 import pytest
 
 from opkit._apiserver import faults
+from opkit._core.api.protocol import ApiRequest
 from opkit._core.reconcile.report import Call, Outcome
 from opkit._runtime.handlers.run import current_run
 from opkit.testing._callers import caller
 from opkit.testing._cluster_state import MISSING, Difference, Key, Path, State
 from opkit.testing._failures import NotSettled
 from opkit.testing._hooks import Hooks, MethodCall
-from opkit.testing._interception import Interference, Request, is_plain_list
+from opkit.testing._interception import Interference, describe_request, is_plain_list
 from opkit.testing._process import Process
 from opkit.testing._recorder import describe_call
 from opkit.testing._references import endpoint_of
@@ -109,7 +110,7 @@ class Attempt(Hooks):
 
     # Faults at requests
 
-    def on_request(self, request: Request) -> Interference | None:
+    def on_request(self, request: ApiRequest) -> Interference | None:
         fault = self.fault
         if isinstance(fault, Outage):
             if request.is_write and self._watches.held:
@@ -135,9 +136,8 @@ class Attempt(Hooks):
                 return Interference(faults.Fault(reply_lost=True))
         # A real conflict comes with the other client's watch event, on which an operator may rely.
         endpoint = endpoint_of(self._controls.store, request.resource)
-        sent = request.sent
-        namespace = sent.namespace if request.resource.namespaced else None
-        return Interference(before=lambda: self._controls.store.touch(endpoint, sent.name or "", namespace))
+        namespace = request.namespace if request.resource.namespaced else None
+        return Interference(before=lambda: self._controls.store.touch(endpoint, request.name or "", namespace))
 
     def _note_fault(self) -> None:
         self.has_injected = True
@@ -183,14 +183,14 @@ class Attempt(Hooks):
             raise AttemptSkipped(Rule.NEEDS_OPERATOR, f"it calls {call.method}() for {key} during the outage")
         return call.run()
 
-    def _end_write_loop(self, request: Request) -> None:
+    def _end_write_loop(self, request: ApiRequest) -> None:
         """Let the watches catch up if the operator keeps repeating a write."""
-        write = (self._controls.loop.time(), request.describe(True))
+        write = (self._controls.loop.time(), describe_request(request, True))
         self._writes[write] += 1
         if self._writes[write] > _LOOPS:
             self._watches.release()
 
-    def _stale_list(self, request: Request) -> Interference | None:
+    def _stale_list(self, request: ApiRequest) -> Interference | None:
         """Make a starting operator's cache as old as if the operator had been running before the test's changes."""
         if request.verb != "list" or request.resource.plural != self._watches.held or is_plain_list.get():
             return None

@@ -7,12 +7,13 @@ from typing import Any
 
 import pytest
 
+from opkit._core.api.protocol import ApiRequest
 from opkit._core.reconcile.report import Call
 from opkit._runtime.handlers.run import current_run
 from opkit.testing._callers import caller, location
 from opkit.testing._cluster_state import Key, State
 from opkit.testing._hooks import Hooks, MethodCall
-from opkit.testing._interception import Interference, Request
+from opkit.testing._interception import Interference, describe_request, has_version
 from opkit.testing._recorder import KOPF
 from opkit.testing._references import endpoint_of
 from opkit.testing._search.tracer import Position, Tracer
@@ -160,31 +161,35 @@ class RecordingHooks(Hooks):
     def _versions_by_resource(self) -> set[tuple[str, int]]:
         return {(kind.plural, record.version) for kind, record in self._controls.store.all_records()}
 
-    def on_request(self, request: Request) -> Interference | None:
-        sent = request.sent
+    def on_request(self, request: ApiRequest) -> Interference | None:
         resource = request.resource
         exists = False
-        if sent.name and (kind := self._controls.store.kind_at(resource.kind_key)) and kind.endpoint(resource.version):
-            namespace = sent.namespace if resource.namespaced else None
+        if (
+            request.name
+            and (kind := self._controls.store.kind_at(resource.kind_key))
+            and kind.endpoint(resource.version)
+        ):
+            namespace = request.namespace if resource.namespaced else None
             exists = (
-                self._controls.store.find(endpoint_of(self._controls.store, resource), sent.name, namespace) is not None
+                self._controls.store.find(endpoint_of(self._controls.store, resource), request.name, namespace)
+                is not None
             )
-        action = request.describe(exists)
+        action = describe_request(request, exists)
         where = self._tracer.request_line or self._handler_for(request)
         repetition = self._repetitions[self._tracer.position, action, where]
         self._repetitions[self._tracer.position, action, where] += 1
         point = Point(
-            self._tracer.request_name, action, where, request.is_write, exists and request.has_version, repetition
+            self._tracer.request_name, action, where, request.is_write, exists and has_version(request), repetition
         )
         self.recording.points.append(point)
         return None
 
-    def _handler_for(self, request: Request) -> str:
+    def _handler_for(self, request: ApiRequest) -> str:
         """Return the location of the handler on whose behalf opkit or kopf sends a request."""
         if (handler := getattr(current_run.get(), "handler", None)) is not None:
             return location(handler.file, handler.line)
         for call in reversed(self._controls.recorder.calls):
-            if call.controller == KOPF and call.name == request.sent.name:
+            if call.controller == KOPF and call.name == request.name:
                 return self._location_of(call.handler)
         for resource in self._controls.plan.resources:
             if resource.resource.select([request.resource]) and resource.controllers:

@@ -11,10 +11,11 @@ import dataclasses
 from collections.abc import Callable, Collection, Iterator
 from typing import Any
 
+from opkit._core.api.protocol import ApiRequest
 from opkit.testing._callers import caller
 from opkit.testing._cluster_state import ACTIVITY_KINDS, State, snapshot
 from opkit.testing._hooks import Hooks, MethodCall
-from opkit.testing._interception import Interference, Request
+from opkit.testing._interception import Interference
 from opkit.testing._search.controls import Controls
 
 Position = tuple[int, int]
@@ -136,7 +137,7 @@ class Tracer(Hooks):
     def on_read[T](self, name: str, value: T) -> T:
         return value if self.current_method else self._tracing.view.observe(name, value)
 
-    def on_request(self, request: Request) -> Interference | None:
+    def on_request(self, request: ApiRequest) -> Interference | None:
         if self.current_method not in _STEPS_WITH_FAULTS or self.controls.store.webhooks.dispatcher.in_flight:
             return None
         self.request_line = caller(self._handler_files)

@@ -37,9 +37,9 @@ class Server(SimulatedCluster):
                 if self.ends_watches and isinstance(batch, list) and batch[0][0] != EventType.LISTED:
                     return
 
-    async def _request(self, verb, resource, subresource, request, **_):
-        self.asked.append((self.now(), verb))
-        return await super()._request(verb, resource, subresource, request)
+    async def _request(self, request, execute):
+        self.asked.append((self.now(), request.verb))
+        return await super()._request(request, execute)
 
     def times(self, *verbs, since=0.0):
         """Return the times of the requests with these verbs."""

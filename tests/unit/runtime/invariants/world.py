@@ -11,7 +11,7 @@ import types
 
 import opkit
 from opkit import PodIdentity
-from opkit._apiserver.cluster import NOTHING_SENT, bookmark
+from opkit._apiserver.cluster import bookmark
 from opkit._apiserver.storage.watchers import Selection
 from opkit._core.api.protocol import Mark
 from opkit.observer import Observer
@@ -31,10 +31,11 @@ class Connection(ProcessConnection):
     async def _travel(self, fault):
         await asyncio.sleep(self.world.random.uniform(0.01, 0.03) + (1.5 if self.pod.has(fault) else 0))
 
-    async def _request(self, verb, resource, subresource, request, *, sent=NOTHING_SENT):
+    async def _request(self, request, execute):
         self.check()
         pod, oracle = self.pod, self.world.oracle
-        target = subresource or self.world.roles.get(resource.plural, "child")
+        verb, resource = request.verb, request.resource
+        target = request.subresource or self.world.roles.get(resource.plural, "child")
         what = f"{'write' if verb in ('apply', 'create', 'patch', 'update') else verb} {target}"
         self.world.reach(what)
         with oracle.request(pod, what) as record:
@@ -45,10 +46,10 @@ class Connection(ProcessConnection):
             for status in (403, 404, 500):
                 if pod.has(f"{status}: {what}"):
                     raise opkit.ApiError.of(status, message="injected")
-            if sent.namespace in self.world.read_only and verb != "get":
+            if request.namespace in self.world.read_only and verb != "get":
                 raise opkit.ApiError.of(403, message="the namespace rejects writes")
             try:
-                response = oracle.execute(record, lambda: request(self._endpoint(resource)))
+                response = oracle.execute(record, lambda: execute(self._endpoint(resource)))
             finally:
                 self.world.reach(f"{what} done")
                 await self._travel(f"slow response: {what}")
