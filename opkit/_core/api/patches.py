@@ -1,6 +1,6 @@
 """Work out the effect of merge patches (RFC 7386) and JSON patches (RFC 6902) on decoded JSON."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from opkit._core.api.body import without_nulls
@@ -65,16 +65,6 @@ def is_safe_to_resend(body: Any, operations: Sequence[Mapping[str, Any]]) -> boo
         if same(_at(body, steps), operation.get("value")):
             return False
     return bool(operations)
-
-
-def differing_paths(old: Any, new: Any, path: str = "") -> Iterator[str]:
-    """Yield the dotted paths of the scalars and lists that differ between two bodies."""
-    if isinstance(old, dict) and isinstance(new, dict):
-        for key in sorted(old.keys() | new.keys()):
-            here = f"{path}.{key}" if path else str(key)
-            yield from differing_paths(old.get(key), new.get(key), here)
-    elif not same(old, new):
-        yield path
 
 
 def accounts_for_changes(write: Any, old: Any, new: Any) -> bool:

@@ -51,7 +51,7 @@ async def overview(operator: Operator, recent: RecentCounters, lag: float) -> di
         "streams": _streams(operator),
         "polls": operator.polls(),
         "undeclared_finalizers": list(_undeclared_finalizers(operator)),
-        "loops": [loop for snapshot in found.values() for loop in snapshot.controller.loop_warnings.current()],
+        "loops": [loop for snapshot in found.values() for loop in snapshot.controller.loops.current()],
     }
 
 

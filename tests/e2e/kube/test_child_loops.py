@@ -1,4 +1,4 @@
-"""Test the warning about a loop through a child with a real server's `managedFields`."""
+"""Test the warning about a loop through a child on a real server."""
 
 import secrets
 
@@ -28,15 +28,13 @@ def test_loop_is_reported_with_its_field(api, things, running, caplog, cause):
         await cluster.sync([child])
 
     path = f"/apis/apps/v1/namespaces/{things.namespace}/deployments/web"
-    minor = int(api.get("/version").ok()["gitVersion"].split(".")[1])
-    scale = f"{path}/scale" if minor >= 22 else path  # older servers record no manager for that subresource
     with running(registry) as operator:
         things.create("a", {})
         operator.quiet()
         for number in range(1, 16):
             generation = api.get(path).ok()["metadata"]["generation"]
             if cause == "fight":
-                changed = api.patch(scale, {"spec": {"replicas": 5}}, fieldManager="autoscaler")
+                changed = api.patch(f"{path}/scale", {"spec": {"replicas": 5}}, fieldManager="autoscaler")
                 generation += 1
             else:
                 changed = api.patch(f"{path}/status", {"status": {"collisionCount": number}})
@@ -44,6 +42,6 @@ def test_loop_is_reported_with_its_field(api, things, running, caplog, cause):
             eventually(lambda generation=generation: api.get(path).ok()["metadata"]["generation"] > generation)
     (warning,) = [message for message in caplog.messages if "is in a loop" in message]
     if cause == "fight":
-        assert "the field manager autoscaler" in warning and "changing: spec.replicas. " in warning
+        assert "keeps changing what the handler applies" in warning and "changing: spec.replicas." in warning
     else:
-        assert "changing: spec.template.metadata.annotations.checksum. " in warning
+        assert "changing: spec.template.metadata.annotations.checksum." in warning

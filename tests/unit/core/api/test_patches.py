@@ -1,12 +1,11 @@
 """Test the predicted effect of patches against a reference implementation."""
 
-import jsonpatch
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from opkit._core.api.body import clone
-from opkit._core.api.patches import accounts_for_changes, differing_paths, is_safe_to_resend, merged, same, would_change
+from opkit._core.api.patches import accounts_for_changes, is_safe_to_resend, merged, same, would_change
 
 KEYS = st.sampled_from(["a", "b", "c", "e.io/x"])
 SCALARS = st.one_of(st.none(), st.booleans(), st.integers(0, 2), st.sampled_from(["", "x"]), st.just(1.0))
@@ -73,14 +72,6 @@ def test_would_change_never_misses_a_change(body, patch):
 @given(BODIES, MAPS)
 def test_applied_patch_would_change_nothing(body, patch):
     assert not would_change(apply(body, patch), patch)
-
-
-@given(BODIES, BODIES)
-def test_differing_paths_finds_every_difference_that_jsonpatch_finds(old, new):
-    if jsonpatch.make_patch(old, new).patch:
-        assert list(differing_paths(old, new))
-    if not list(differing_paths(old, new)):
-        assert same(old, new)
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ pytestmark = pytest.mark.rule("7.41")
 
 @pytest.fixture
 def status(seen):
-    """Return an operator that has reverted another client's edit 10 times."""
+    """Return an operator that has reverted another client's edit 12 times."""
     registry = opkit.Registry()
 
     @opkit.reconcile(*WIDGETS, owns=["configmaps"], registry=registry)
@@ -21,7 +21,7 @@ def status(seen):
 
     status = seen(registry)
     status.op.add("widgets", "a")
-    for _ in range(10):
+    for _ in range(12):
         status.op.advance(15)
         status.op.modify(("configmaps", "a"), {"data": {"b": "theirs"}})
     return status
@@ -47,5 +47,5 @@ def test_status_forgets_the_loop_of_a_deleted_owner(status):
 
 def test_metric_counts_the_writes_from_the_threshold_on(status):
     status.op.drain()
-    assert status.op.metric("opkit_child_loop_writes_total", controller="widgets", cause="fight") == 2
+    assert status.op.metric("opkit_child_loop_writes_total", controller="widgets", cause="fight") == 1
     assert status.op.metric("opkit_child_loop_writes_total", controller="widgets", cause="manifest") == 0

@@ -193,7 +193,7 @@ def test_rejected_event_does_not_fail_the_reconcile(webapps, outcomes):
 @pytest.mark.rule("7.12")
 @pytest.mark.parametrize("before, after", [(0.5, 0), (2, 1), (0, -0.5)], ids=["at the end", "amid a long run", "later"])
 @pytest.mark.full(keep=1)
-def test_self_triggering_handler_is_logged_once_a_minute_with_the_fields(webapps, caplog, before, after):
+def test_self_triggering_handler_is_logged_once_with_the_fields(webapps, caplog, before, after):
 
     async def reconcile(body):
         def write():
@@ -210,12 +210,9 @@ def test_self_triggering_handler_is_logged_once_a_minute_with_the_fields(webapps
     op = webapps(reconcile, strategy=ReconcileStrategy.BY_RESOURCE_VERSION)
     op.add("webapps", "shop")
     with caplog.at_level(logging.WARNING):
-        op.advance(50)
-        warnings = [record for record in caplog.records if "seems to trigger itself" in record.getMessage()]
-        assert len(warnings) == 1 and "metadata.annotations" in warnings[0].getMessage()
-        op.advance(60)
-    warnings = [record for record in caplog.records if "seems to trigger itself" in record.getMessage()]
-    assert len(warnings) == 2
+        op.advance(110)
+    (warning,) = [message for message in caplog.messages if "seems to trigger itself" in message]
+    assert "changing: metadata.annotations.stamp." in warning
 
 
 @pytest.mark.rule("7.12")

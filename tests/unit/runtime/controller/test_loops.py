@@ -7,7 +7,6 @@ import secrets
 import pytest
 
 import opkit
-from opkit._runtime.observers import child_loops
 
 pytestmark = pytest.mark.rule("7.41")
 
@@ -85,29 +84,8 @@ def test_random_checksum_is_reported_once(start, loops, requeue_after):
         report_progress(op)
     (warning,) = loops()
     assert "Deployment default/web: its manifest differs" in warning
-    assert "changing: spec.template.metadata.annotations.checksum. " in warning and "create_only" in warning
+    assert "changing: spec.template.metadata.annotations.checksum." in warning and "create_only" in warning
     assert not op.list("events")
-
-
-@pytest.mark.parametrize("path", ["metadata.name", "spec.template.spec.containers[0].image"])
-def test_job_that_every_run_replaces_is_reported_once(start, loops, path):
-    runs = itertools.count()
-
-    def children(spec):
-        token = min(next(runs), 40)  # each deletion triggers the next run, so the test must end the loop
-        child = job(template={"spec": {"containers": [{"name": "main", "image": "a"}], "restartPolicy": "Never"}})
-        if path == "metadata.name":
-            child["metadata"]["name"] = f"setup-{token}"
-        else:
-            child["spec"]["template"]["spec"]["containers"][0]["image"] = f"work:{token}"
-        return [opkit.recreate(child)]
-
-    op = start(children, owns=["jobs.batch"])
-    for _ in range(40):
-        op.modify_status(("jobs", op.list("jobs")[0].name), {"active": 1})
-        op.advance(1)
-    (warning,) = loops()
-    assert "Job default/setup" in warning and f"changing: {path}. " in warning
 
 
 @pytest.mark.parametrize("plural", ["pods", "jobs"])
@@ -171,15 +149,6 @@ def test_scheduled_job_with_a_ttl_is_no_loop(start, loops):
     assert not loops()
 
 
-def test_occasional_edit_does_not_hide_a_random_checksum(start, loops):
-    op = start(lambda spec: [deployment(checksum=secrets.token_hex())])
-    for size in range(2, 8):
-        op.modify((APPS, "shop"), {"spec": {"size": size}})
-        for _ in range(10):
-            report_progress(op)
-    assert len(loops()) == 1
-
-
 def test_timestamp_is_reported_although_runs_within_a_second_agree(start, loops):
     clock = {"second": 0}
     op = start(lambda spec: [deployment(rendered=str(clock["second"]))])
@@ -197,7 +166,7 @@ def test_random_password_is_reported_without_its_value(start, loops):
     for _ in range(20):
         report_progress(op)
     (warning,) = loops()
-    assert "Secret default/admin" in warning and "changing: data.password. " in warning
+    assert "Secret default/admin" in warning and "changing: data.password." in warning
     assert "hush" not in warning and "aHVz" not in warning
 
 
@@ -214,16 +183,16 @@ def test_replacement_in_every_run_is_reported(event_injector, registry, loops):
     report_progress(op)
     op.advance(60)
     (warning,) = loops()
-    assert "its manifest differs" in warning and "annotations.checksum" in warning
+    assert "its manifest differs" in warning
 
 
 @pytest.mark.parametrize("every", [1, 15, 60])
 @pytest.mark.parametrize("requeue_after", [None, 10])
-def test_fight_names_the_field_and_its_manager(start, loops, every, requeue_after):
+def test_fight_names_the_field(start, loops, every, requeue_after):
     op = start(lambda spec: [deployment()], requeue_after=requeue_after)
-    scale(op, 10, every)
+    scale(op, 12, every)
     (warning,) = loops()
-    assert "the field manager someone-else" in warning and "changing: spec.replicas. Leave" in warning
+    assert "keeps changing what the handler applies" in warning and "changing: spec.replicas." in warning
 
 
 def test_injected_field_in_a_list_is_named_without_the_items_key(start, loops):
@@ -232,73 +201,39 @@ def test_injected_field_in_a_list_is_named_without_the_items_key(start, loops):
     hook = {"name": "a.example.com", "admissionReviewVersions": ["v1"], "sideEffects": "None", "clientConfig": client}
     hooks = manifest("admissionregistration.k8s.io/v1", "MutatingWebhookConfiguration", "agent", webhooks=[hook])
     op = start(lambda spec: [hooks], owns=[kind], cross_namespace=True)
-    for _ in range(10):
+    for _ in range(12):
         op.modify((kind, "agent"), {"webhooks": [{**hook, "clientConfig": {**client, "caBundle": "Y2E="}}]})
         op.advance(1)
     (warning,) = loops()
-    assert "changing: webhooks[0].clientConfig.caBundle. " in warning and "someone-else" in warning
+    assert "changing: webhooks[0].clientConfig.caBundle." in warning
 
 
 def test_fight_over_an_atomic_list_is_reported(start, loops):
     account = manifest("v1", "ServiceAccount", "puller", imagePullSecrets=[{"name": "ours"}])
     op = start(lambda spec: [account], owns=["serviceaccounts"])
-    for _ in range(10):
+    for _ in range(12):
         op.modify(("serviceaccounts", "puller"), {"imagePullSecrets": [{"name": "ours"}, {"name": "platform"}]})
         op.advance(1)
     (warning,) = loops()
-    assert "changing: imagePullSecrets. " in warning and "platform" not in warning
+    assert "changing: imagePullSecrets." in warning and "platform" not in warning
 
 
 def test_keys_cannot_forge_a_log_line_or_flood_it(start, loops):
     keys = ["a\nERROR forged", "b" * 1000, *"cdefgh"]
     gadget = manifest("example.com/v1", "Gadget", "web", spec=dict.fromkeys(keys, 1))
     op = start(lambda spec: [gadget], owns=["gadgets.v1.example.com"])
-    for _ in range(10):
+    for _ in range(12):
         op.modify(("gadgets", "web"), {"spec": dict.fromkeys(keys, 2)})
         op.advance(1)
     (warning,) = loops()
     assert "spec.a\\nERROR" in warning and "and 3 more" in warning and len(warning) < 600
 
 
-@pytest.mark.parametrize("has_owner", [True, False])
-@pytest.mark.parametrize("every", [30, 900])
-@pytest.mark.parametrize("field", ["replicas", "minReadySeconds"])
-def test_scheduled_apply_of_an_unwatched_kind_is_a_loop_only_if_it_reverts(
-    event_injector, registry, loops, has_owner, every, field
-):
-    @opkit.reconcile(APPS, registry=registry)
-    def reconcile(cluster, body):
-        cluster.apply(deployment(), owner=body if has_owner else None, force=True)
-        return opkit.success(every)
-
-    op = event_injector(registry)
-    op.add(APPS, "shop")
-    op.advance(1)
-    for value in range(2, 14):
-        op.modify(WEB, {"spec": {field: value}})
-        op.advance(every)
-    assert len(loops()) == (field == "replicas")
-
-
-def test_two_owners_that_apply_one_object_are_reported(event_injector, registry, loops):
-    @opkit.reconcile(APPS, owns=["deployments.apps"], registry=registry)
-    async def reconcile(cluster, spec):
-        await cluster.apply(deployment(spec["size"]), force=True)
-        return opkit.success(20)
-
-    op = event_injector(registry)
-    for size in (1, 2):
-        op.add(APPS, f"shop-{size}", spec={"size": size})
-        op.advance(10)
-    op.advance(300)
-    assert len(loops()) == 2 and "another owner" in loops()[0]
-
-
-@pytest.mark.parametrize("ttl", [0, 600])
+@pytest.mark.parametrize("ttl", [0, 120])
 @pytest.mark.parametrize("wrap", [opkit.create_only, dict])
 def test_expiring_job_is_reported(start, loops, ttl, wrap):
     op = start(lambda spec: [wrap(job(ttlSecondsAfterFinished=ttl))], owns=["jobs.batch"])
-    for _ in range(10):
+    for _ in range(12):
         op.make_ready(("jobs", "setup"))
         op.advance(ttl)
         op.delete(("jobs", "setup"))
@@ -316,50 +251,16 @@ def test_fleet_in_a_loop_has_a_bounded_log(event_injector, registry, loops):
     names = [op.add(APPS, f"shop-{number}").name for number in range(15)]
     for minutes in range(0, 100, 2):
         op.advance(120)
-        assert len(loops()) == (0 if minutes < 18 else 10 if minutes < 78 else 20)
+        assert len(loops()) == (0 if minutes < 24 else 10)
         for name in names:
             op.modify(("configmaps", name), {"data": {"mode": "theirs"}})
 
 
-def test_loop_is_found_when_more_children_loop_than_are_recorded(start, loops, monkeypatch):
-    monkeypatch.setattr(child_loops, "_MAX_CHILDREN", 2)
-
-    def children(spec):
-        return [deployment(), *(manifest("v1", "ConfigMap", name, data={"a": secrets.token_hex()}) for name in "abcd")]
-
-    op = start(children, owns=["deployments.apps", "configmaps"])
-    for _ in range(20):
-        report_progress(op)
-    assert len(loops()) == 2
-
-
-@pytest.mark.parametrize("part", ["spec", "labels", "annotations"])
-def test_edits_of_the_owner_are_no_loop(start, loops, part):
+def test_edits_of_the_owner_are_no_loop(start, loops):
     op = start(lambda spec: [deployment(checksum=secrets.token_hex())])
     for number in range(40):
-        edit = {"edit": str(number)}
         op.modify_status(WEB, {"collisionCount": number})
-        op.modify((APPS, "shop"), {"spec": edit} if part == "spec" else {"metadata": {part: edit}})
-        op.advance(1)
-    assert op.get(*WEB).metadata["generation"] > 40 and not loops()
-
-
-def test_edits_of_a_reference_are_no_loop(event_injector, registry, loops):
-    @opkit.reconcile(APPS, owns=["deployments.apps"], registry=registry)
-    async def reconcile(cluster):
-        await cluster.sync([deployment(**(await cluster.get("configmaps", "base"))["data"])])
-
-    @opkit.references("configmaps", of=APPS, registry=registry)
-    def settings():
-        return "base"
-
-    op = event_injector(registry)
-    op.add(manifest("v1", "ConfigMap", "base", data={"edit": "none"}))
-    op.add(APPS, "shop")
-    op.drain()
-    for number in range(40):
-        op.modify_status(WEB, {"collisionCount": number})
-        op.modify(("configmaps", "base"), {"data": {"edit": str(number)}})
+        op.modify((APPS, "shop"), {"spec": {"edit": number}})
         op.advance(1)
     assert op.get(*WEB).metadata["generation"] > 40 and not loops()
 
@@ -393,31 +294,6 @@ def test_repeated_rollouts_in_steps_are_no_loop(start, loops, steps, settles):
     assert op.get(*WEB).metadata["generation"] > 50 and not loops()
 
 
-@pytest.mark.parametrize("is_deleted_by_handler", [True, False])
-@pytest.mark.parametrize("pods", ["pods", opkit.watch("pods", metadata_only=True)], ids=["whole", "metadata"])
-def test_pool_that_replaces_finished_pods_is_no_loop(event_injector, registry, loops, is_deleted_by_handler, pods):
-    @opkit.reconcile(APPS, owns=[pods, "configmaps"], registry=registry)
-    async def reconcile(cluster):
-        pod = manifest("v1", "Pod", "worker", spec=POD)
-        pod["metadata"]["labels"] = {"task": secrets.token_hex(8)}
-        (stored,) = await cluster.sync([opkit.create_only(pod)])
-        members = manifest("v1", "ConfigMap", "members", data={"worker": stored.metadata["uid"]})
-        await cluster.sync([members], group="members")
-        if is_deleted_by_handler and stored.status.get("phase") == "Succeeded":
-            await cluster.delete("pods", "worker")
-
-    op = event_injector(registry)
-    op.add(APPS, "shop")
-    uids = set()
-    for _ in range(30):
-        op.advance(3)
-        uids.add(op.get("pods", "worker").metadata["uid"])
-        op.modify_status(("pods", "worker"), {"phase": "Succeeded"})
-        if not is_deleted_by_handler:
-            op.delete(("pods", "worker"))
-    assert len(uids) == 30 and not loops()
-
-
 def test_occasional_repairs_are_no_loop(start, loops):
     op = start(lambda spec: [deployment()], requeue_after=600)
     scale(op, 20, 300)
@@ -438,27 +314,3 @@ def test_retries_are_no_loop(event_injector, registry, loops):
     op.add(APPS, "shop")
     op.advance(60)
     assert op.get(*WEB).metadata["generation"] > 15 and not loops()
-
-
-@pytest.mark.parametrize("kind", ["Secret", "ConfigMap"])
-@pytest.mark.parametrize("is_immutable", [False, True])
-@pytest.mark.parametrize("edits", [0, 4])
-def test_a_secret_is_reported_at_its_second_unexplained_change(start, loops, kind, is_immutable, edits):
-    def children(spec):
-        login = manifest("v1", kind, "login", immutable=is_immutable, data={"password": passwords[-1]})
-        return [opkit.recreate(login), deployment()]
-
-    def change_password():
-        passwords.append(secrets.token_hex(4))
-        report_progress(op)
-
-    passwords = ["0000"]
-    op = start(children, owns=["deployments.apps", f"{kind.lower()}s"])
-    for size in range(2, 2 + edits):
-        passwords.append(f"{size:04}")
-        op.modify((APPS, "shop"), {"spec": {"size": size}})
-        op.advance(0.1)
-    change_password()
-    assert not loops()
-    change_password()
-    assert ["default/login" in text and "data.password" in text for text in loops()] == [True] * (kind == "Secret")

@@ -1,0 +1,154 @@
+"""
+Warn of a reconcile loop: an object, or one of its children, is written again and again, although its spec is unchanged.
+
+A warning never has a value, because the object may be a Secret.
+"""
+
+import collections
+from collections.abc import Callable, Sequence
+
+from opkit._core.api.body import Raw, identity, metadata, reference
+from opkit._core.api.resource import TrackedResource
+from opkit._core.bounded_dict import BoundedDict
+from opkit._core.counters import ControllerCounters
+from opkit._core.reconcile.report import Subject
+from opkit._core.reconcile.triggers import Trigger
+from opkit._core.safe_text import escape_line
+from opkit._logging import get_logger
+from opkit._runtime.observers.child_writes import ChildWrite, changed_fields
+from opkit._runtime.resource.kind import KindState
+from opkit._runtime.resource.object_state import ObjectStates, WriteCount
+
+logger = get_logger("opkit.objects")
+
+# This many writes make a loop, unless a pause of that many seconds comes between them.
+_LIMIT = 12
+_PAUSE = 180.0
+
+# One mistake can put every object in a loop. These limit the log within an hour, and `opkit status`.
+_MAX_LOGGED = 10
+_MAX_LISTED = 100
+_HOUR = 3600.0
+
+# A child may get a new name in every run.
+_MAX_CHILDREN = 1000
+
+_MAX_FIELDS = 5
+_MAX_FIELD_LENGTH = 160
+
+# After one of these, a run has a reason to change the children.
+_NEW_INPUTS = frozenset({Trigger.ADDED, Trigger.MODIFIED, Trigger.MANUAL, Trigger.POLL})
+
+_ADVICE = {
+    "manifest": (
+        "its manifest differs in every run, although the spec has not changed. Generate a random value or a "
+        "timestamp only once: use opkit.create_only(), or read the stored value. This is harmless if the manifest "
+        "follows other objects on purpose."
+    ),
+    "fight": (
+        "another owner, a client or a patch keeps changing what the handler applies. Leave those fields out of the "
+        "manifest, or stop the other writer."
+    ),
+    "deletion": (
+        "it keeps being deleted, and created again. If it should run once, remove its ttlSecondsAfterFinished, or "
+        "record in the status that it has run and stop listing it. This is harmless if it is replaced on purpose."
+    ),
+}
+
+
+class Loops:
+    """Count the repeated writes of one controller's objects and children, and report those that reach the limit."""
+
+    def __init__(
+        self,
+        name: str,
+        resource: TrackedResource,
+        kind: KindState,
+        objects: ObjectStates,
+        stats: ControllerCounters,
+        now: Callable[[], float],
+    ) -> None:
+        self._name = name
+        self._resource = resource
+        self._kind = kind
+        self._objects = objects
+        self._stats = stats
+        self._now = now
+        self._logged: collections.deque[float] = collections.deque(maxlen=_MAX_LOGGED)
+        self._listed: BoundedDict[WriteCount, tuple[str, dict[str, str]]] = BoundedDict(_MAX_LISTED)
+        """The owner's UID and the row for `opkit status`, of each loop."""
+
+    def note_update(self, body: Raw, old: Raw) -> None:
+        """Count an update of an object that its own reconcile seems to have caused, and that triggers the next."""
+        if metadata(body).get("generation") != metadata(old).get("generation"):
+            return
+        count = self._count_of(body, "")
+        count.writes += 1
+        count.last_write = self._now()
+        if count.writes > 1:
+            self._stats.self_triggered += 1
+        if count.writes >= _LIMIT:
+            problem = (
+                f"{self._name} seems to trigger itself: it keeps running after its own writes, although the spec "
+                "has not changed."
+            )
+            self._report(body, count, "self", problem, changed_fields(old, body, body))
+
+    def note_child_write(self, owner: Raw, write: ChildWrite) -> None:
+        """Count a write of a child, if it changes the child in a run that only other objects have triggered."""
+        request = self._kind.coordinator.running_request(identity(owner))
+        if request is None or Trigger.SECONDARY not in request.triggers or not _NEW_INPUTS.isdisjoint(request.triggers):
+            return
+        child = f"{write.resource.kind} {escape_line(reference(write.response))}"
+        try:
+            digest, fields = write.digest(), write.changed_fields()
+        except RecursionError:
+            return  # the write has succeeded all the same
+        count = self._count_of(owner, child)
+        if digest != count.digest:
+            cause = "manifest"
+        elif identity(write.response) != count.uid:
+            cause = "deletion"
+        elif fields:
+            cause = "fight"
+        else:
+            return
+        count.writes += 1
+        count.last_write = self._now()
+        count.digest = digest
+        count.uid = identity(write.response)
+        if count.writes >= _LIMIT:
+            self._stats.child_loop_writes[cause] += 1
+            self._report(owner, count, cause, f"{self._name} is in a loop through {child}: {_ADVICE[cause]}", fields)
+
+    def current(self) -> list[dict[str, str]]:
+        """Return the loops that go on."""
+        since = self._now() - _PAUSE
+        return [row for count, (uid, row) in self._listed.items() if count.last_write > since and uid in self._objects]
+
+    def _count_of(self, owner: Raw, child: str) -> WriteCount:
+        """Return the count of a child's writes, or with "" the owner's. A new generation or a pause restarts it."""
+        state = self._objects[identity(owner)]
+        if state.write_counts is None:
+            state.write_counts = BoundedDict(_MAX_CHILDREN)
+        generation = metadata(owner).get("generation")
+        count = state.write_counts.get(child)
+        if count is None or count.generation != generation or self._now() - count.last_write > _PAUSE:
+            count = state.write_counts[child] = WriteCount(generation)
+        return count
+
+    def _report(self, owner: Raw, count: WriteCount, cause: str, problem: str, fields: Sequence[str]) -> None:
+        message = f"{problem} Fields that keep changing: {_shown(fields)}." if fields else problem
+        row = {"controller": self._name, "object": reference(owner), "cause": cause, "message": message}
+        self._listed[count] = (identity(owner), row)
+        if count.writes > _LIMIT:
+            return
+        self._kind.observer.on_warning(identity(owner), message)
+        if len(self._logged) < _MAX_LOGGED or self._now() - self._logged[0] >= _HOUR:
+            self._logged.append(self._now())
+            logger.warning(message, extra=Subject(owner, self._resource.current, self._name).log_fields())
+
+
+def _shown(fields: Sequence[str]) -> str:
+    shown = ", ".join(escape_line(field)[:_MAX_FIELD_LENGTH] for field in fields[:_MAX_FIELDS])
+    return f"{shown} and {len(fields) - _MAX_FIELDS} more" if len(fields) > _MAX_FIELDS else shown
