@@ -3,18 +3,14 @@
 import contextlib
 import dataclasses
 import importlib.metadata
-import re
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
 lazy from packaging.requirements import Requirement
-lazy from packaging.tags import compatible_tags, cpython_tags
 
 from opkit._generate.image.requirements import POETRY_LOCK, PROJECT, UV_LOCK, name_in, read_toml, table_at
 from opkit._generate.image.wheel import DISTRIBUTION
-
-_LINUX_WHEEL = re.compile(r"-([\w.]+)-(\w+)-(?:any|[\w.]*manylinux[\w.]*)\.whl$")
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -29,8 +25,6 @@ class LockedPackage:
     """The source's path or URL. Poetry has none for PyPI."""
     is_main: bool
     """Whether the project needs it without any extra or development group."""
-    wheel_tags: frozenset[tuple[str, str]]
-    """The Python and ABI tags of its wheels for Linux."""
 
     @property
     def is_local(self) -> bool:
@@ -68,22 +62,6 @@ def conflicts(packages: Sequence[LockedPackage], extras: Collection[str]) -> dic
     return found
 
 
-def without_wheel(packages: Iterable[LockedPackage], python: str) -> list[str]:
-    """Return the names of the main packages that have wheels, but none for a Python such as 3.15."""
-    version = (3, int(python.split(".")[1]))
-    tags = (*cpython_tags(version, [f"cp3{version[1]}"], ["any"]), *compatible_tags(version, platforms=["any"]))
-    accepted = {(tag.interpreter, tag.abi) for tag in tags}
-    built = [package for package in packages if package.is_main and package.wheel_tags]
-    # A package may be locked in several versions, each for other Pythons.
-    available = {package.name for package in built if package.wheel_tags & accepted}
-    return sorted({package.name for package in built} - available)
-
-
-def _wheel_tags(files: Iterable[dict[str, Any]]) -> frozenset[tuple[str, str]]:
-    matches = (_LINUX_WHEEL.search(file.get("file") or file.get("url", "")) for file in files)
-    return frozenset((python, match[2]) for match in matches if match for python in match[1].split("."))
-
-
 def _from_poetry(packages: list[dict[str, Any]], declared: dict[str, Any]) -> Iterator[LockedPackage]:
     # Poetry 1.5 to 1.8 record no groups. They take the main dependencies only from their own table.
     root = {**_as_in_uv({"name": "", "dependencies": declared}), "source": {"virtual": "."}}
@@ -99,7 +77,6 @@ def _from_poetry(packages: list[dict[str, Any]], declared: dict[str, Any]) -> It
             kind=source.get("type", ""),
             location=source.get("url", ""),
             is_main=is_main,
-            wheel_tags=_wheel_tags(package.get("files", ())),
         )
 
 
@@ -129,7 +106,6 @@ def _from_uv(packages: list[dict[str, Any]]) -> Iterator[LockedPackage]:
                 kind=kind,
                 location=str(location),
                 is_main=package["name"] in main,
-                wheel_tags=_wheel_tags(package.get("wheels", ())),
             )
 
 

@@ -1,4 +1,4 @@
-"""Choose the Python of an image: opkit's own, unless the project asks for a newer one."""
+"""Choose the Python of an image: opkit's own, unless the project's `.python-version` has a newer one."""
 
 import configparser
 import contextlib
@@ -16,19 +16,16 @@ OLDEST = "3.15"
 
 
 def choose(project: Path) -> str:
-    """Return the version for the base image's tag. Raises `OpkitError`."""
+    """Return the version for the base image's tag. Raises `OpkitError` if the project excludes it."""
     pinned = re.findall(r"^[a-z@ -]*(3\.\d+)", read_optional(project / ".python-version"), re.MULTILINE)[:1]
-    named = re.findall(r"\b(3\.\d+)(\.\d+)?", " ".join(constraint for _, constraint in _constraints(project)))
-    minors = sorted((minor for minor, _ in named), key=Version)
-    # These come last, because their images get no more security updates.
-    patches = [minor + (patch or ".0") for minor, patch in named]
-    for tag in (*pinned, OLDEST, *minors, *patches):
-        if not objections(project, tag):
-            return tag
-    raise OpkitError(
-        f"cannot choose a Python for the image: opkit needs {OLDEST} or newer, but {objections(project, OLDEST)}; "
-        f'allow {OLDEST} there, as with ">={OLDEST},<4", and update any lock file'
-    )
+    tag = max([OLDEST, *pinned], key=Version)
+    if reasons := objections(project, tag):
+        raise OpkitError(
+            f"the image would have the newest Python {tag}, but {reasons}; allow {tag} there, as with "
+            f'">={tag},<4", and update any lock file, or put an allowed minor version, {OLDEST} or newer, into '
+            ".python-version"
+        )
+    return tag
 
 
 def objections(project: Path, tag: str) -> str:

@@ -111,7 +111,7 @@ def name_in(requirement: str) -> str:
     return re.sub(r"[-_.]+", "-", name).lower()
 
 
-def local_paths(file: Path) -> list[Path]:
+def _local_paths(file: Path) -> list[Path]:
     """Return a requirements file, those that it includes, and the paths that they name."""
     included: set[Path] = set()
     lines = [line for _, line in _lines(file, included)]
@@ -122,7 +122,7 @@ def local_paths(file: Path) -> list[Path]:
 def needed_paths(file: Path) -> list[str] | None:
     """Return the paths in the project that pip reads for a requirements file, or `None` if it may read any."""
     project = file.parent.resolve()
-    paths = local_paths(file)
+    paths = _local_paths(file)
     if not all(path.exists() and project in path.parents for path in paths) or file.is_symlink():
         return None
     names = sorted({path.relative_to(project).as_posix() for path in paths})
@@ -137,7 +137,7 @@ def has_hashes(file: Path) -> bool:
 def kopf_conflict(file: Path, python: str) -> str | None:
     """Describe the requirement of a dependency file that excludes the supported kopf on this Python, if any."""
     image = {**_LINUX, "python_version": ".".join(python.split(".")[:2]), "python_full_version": python}
-    for place, text in requirements_in(file):
+    for place, text in _requirements_in(file):
         with contextlib.suppress(ValueError):  # an option or a path, or a mistake that the build reports
             one = Requirement(text)
             applies = one.name.lower() == "kopf" and (one.marker is None or one.marker.evaluate(image))
@@ -146,7 +146,7 @@ def kopf_conflict(file: Path, python: str) -> str | None:
     return None
 
 
-def requirements_in(file: Path) -> Iterator[tuple[Path, str]]:
+def _requirements_in(file: Path) -> Iterator[tuple[Path, str]]:
     """Yield the requirements in a dependency file and in those that it includes, each with its file."""
     if file.name == REQUIREMENTS:
         yield from ((place, re.split(r"\s--", line)[0]) for place, line in _lines(file, set()))

@@ -49,6 +49,9 @@ NEEDED = {
 }
 
 
+ONLY_OPKIT = "# the image installs only opkit; list any other dependencies in requirements.txt\n"
+
+
 @pytest.fixture
 def generate(write, opkit_command):
     write(handlers=HANDLERS)
@@ -56,7 +59,7 @@ def generate(write, opkit_command):
     def generate(*words):
         result = opkit_command("generate", *words)
         assert result.exit_code == 0, result.output
-        return result.stderr
+        return result.stderr.replace(ONLY_OPKIT, "")
 
     return generate
 

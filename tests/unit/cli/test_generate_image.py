@@ -77,29 +77,20 @@ def test_the_image_can_load_handlers_that_need_python_3_15(write, folder, opkit_
     ("files", "python"),
     [
         (requiring(">=3.11"), "3.15"),
-        (requiring(">=3.16"), "3.16"),
-        (requiring("==3.15.1"), "3.15.1"),
+        ({**requiring(">=3.16"), ".python-version": "3.16"}, "3.16"),
         ({".python-version": "3.12"}, "3.15"),
         (requiring("~=3.11"), "3.15"),
         (requiring(">=3.15.2"), "3.15"),
         (requiring(">=3.11, <3.17"), "3.15"),
-        (requiring("~=3.16.2"), "3.16"),
-        (requiring("==3.16.*"), "3.16"),
-        (requiring(">=3.15,<3.15.5"), "3.15.0"),
         (with_poetry("^3.11"), "3.15"),
         (with_poetry("*"), "3.15"),
-        (with_poetry("3.16"), "3.16"),
-        (with_poetry("~3.12 || ~3.17 || ~3.16"), "3.16"),
-        ({"setup.cfg": "[options]\npython_requires = >=3.16"}, "3.16"),
-        ({**requiring(">=3.16"), "requirements.txt": ""}, "3.16"),
-        ({**requiring(">=3.11"), "uv.lock": 'requires-python = ">=3.16"'}, "3.16"),
-        ({**requiring("<3.16"), ".python-version": "3.16"}, "3.15"),
+        (with_poetry("~3.12 || 3.15"), "3.15"),
         ({".python-version": "# 3.17\ncpython@3.16.4\n"}, "3.16"),
         ({".python-version": "3.14\n3.16\n"}, "3.15"),
     ],
 )
 @pytest.mark.full(keep=4)
-def test_the_image_has_a_newer_python_only_if_the_project_asks_for_it(dockerfile, files, python):
+def test_the_image_has_a_newer_python_only_if_the_project_pins_it(dockerfile, files, python):
     assert f"ARG PYTHON=python:{python}-slim" in dockerfile(files)
 
 
@@ -125,6 +116,8 @@ def refusal(write, folder, opkit_command):
     [
         (requiring(">=3.11,<3.15"), 'requires-python in pyproject.toml is ">=3.11,<3.15"'),
         ({**requiring("<3.14"), "Dockerfile": "FROM python:3.13"}, 'requires-python in pyproject.toml is "<3.14"'),
+        (requiring(">=3.16"), 'requires-python in pyproject.toml is ">=3.16"'),
+        (requiring("==3.15.1"), 'requires-python in pyproject.toml is "==3.15.1"'),
         (requiring("!=3.15.*"), 'requires-python in pyproject.toml is "!=3.15.*"'),
         (with_poetry(">= 3.9 < 3.12"), 'python in pyproject.toml is ">= 3.9,< 3.12"'),
         ({**requiring(">=3.11"), "uv.lock": 'requires-python = "==3.12.*"'}, 'in uv.lock is "==3.12.*"'),
@@ -134,6 +127,10 @@ def refusal(write, folder, opkit_command):
 @pytest.mark.full(keep=2)
 def test_a_project_that_excludes_python_3_15_is_an_error(refusal, files, cause):
     assert f"{cause}; allow 3.15 there" in refusal(files)
+
+
+def test_a_pinned_python_that_the_project_excludes_is_an_error(refusal):
+    assert '"<3.16"; allow 3.16 there' in refusal({**requiring("<3.16"), ".python-version": "3.16"})
 
 
 def test_an_invalid_python_requirement_is_an_error(refusal):
@@ -162,7 +159,7 @@ def test_a_dockerfile_with_an_older_python_is_an_error(refusal, text, fix):
 
 
 def test_a_dockerfile_with_a_python_that_the_project_excludes_is_an_error(refusal):
-    error = refusal({**requiring(">=3.16"), "Dockerfile": "FROM python:3.15-slim"})
+    error = refusal({**requiring(">=3.16"), ".python-version": "3.16", "Dockerfile": "FROM python:3.15-slim"})
     assert 'pyproject.toml is ">=3.16"; change 3.15 to 3.16 in `FROM python:3.15-slim`' in error
 
 

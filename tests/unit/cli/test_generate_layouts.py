@@ -49,7 +49,7 @@ def test_poetry_installs_its_lock_file_before_the_project_is_copied(generate, mo
     result = generate({**poetry_lock("six"), "pyproject.toml": POETRY_CORE + mode, "shop/__init__.py": ""})
     text = result.stdout
     assert text.index("poetry.lock") < text.index('"poetry", "install"') < text.index("COPY . ")
-    assert ('"."' in text) is is_installed and "#" not in result.stderr
+    assert ('"."' in text) is is_installed and result.stderr.count("#") == 1
 
 
 @pytest.mark.parametrize(("listing", "is_helped"), [("", True), ('[tool.setuptools]\npy-modules = ["models"]', False)])
@@ -83,42 +83,6 @@ def test_opkit_may_replace_locked_versions_only_after_a_note(generate, version, 
     assert ("replaces the click" not in result.stderr) is is_kept
 
 
-def lock_with_wheels(tool, *versions):
-    """Return a project that locks one version of asyncpg for each string of wheel tags."""
-    lock = ""
-    for number, tags in enumerate(versions):
-        names = [f"asyncpg-{number}-{tag}.whl" for tag in tags.split()]
-        lock += f'[[package]]\nname = "asyncpg"\nversion = "{number}"\n'
-        if tool == "poetry":
-            lock += "files = [" + "".join(f'{{file = "{name}"}},' for name in names) + "]\n"
-        else:
-            lock += 'source = {registry = "https://example.com"}\n'
-            lock += "wheels = [" + "".join(f'{{url = "https://example.com/{name}"}},' for name in names) + "]\n"
-    return {"pyproject.toml": PROJECT, f"{tool}.lock": lock}
-
-
-UP_TO_312 = "cp311-cp311-manylinux_2_17_x86_64 cp312-cp312-manylinux_2_17_x86_64.manylinux2014_x86_64"
-
-
-@pytest.mark.parametrize("tool", ["poetry", "uv"])
-@pytest.mark.parametrize(
-    ("versions", "is_missing"),
-    [
-        ([UP_TO_312], True),
-        ([UP_TO_312, "cp39-abi3-manylinux_2_28_aarch64"], False),
-        ([f"{UP_TO_312} cp315-cp315-win_amd64 cp315-cp315t-manylinux_2_17_x86_64"], True),
-        ([f"{UP_TO_312} cp315-cp315-manylinux_2_17_x86_64"], False),
-        ([f"{UP_TO_312} py2.py3-none-any"], False),
-        ([""], False),
-    ],
-)
-@pytest.mark.full(keep=2)
-def test_a_locked_package_without_a_wheel_for_the_image_is_reported(generate, tool, versions, is_missing):
-    result = generate(lock_with_wheels(tool, *versions))
-    assert "ARG PYTHON=python:3.15-slim" in result.stdout
-    assert ("no wheel of asyncpg for Python 3.15" in result.stderr) is is_missing
-
-
 OLD_WHEEL = "_vendor/opkit_k8s-0.3.0-py3-none-any.whl"
 IN_PROJECT = f'source = {{type = "file", url = "{WHEEL}"}}'
 
@@ -126,25 +90,11 @@ IN_PROJECT = f'source = {{type = "file", url = "{WHEEL}"}}'
 @pytest.mark.parametrize(
     ("files", "note"),
     [
-        ({"pyproject.toml": PROJECT, "pdm.lock": ""}, "pdm export"),
-        ({"Pipfile.lock": ""}, "ignores Pipfile.lock, and installs only opkit"),
-        ({"pyproject.toml": PROJECT, "pylock.prod.toml": ""}, "ignores pylock.prod.toml"),
-        ({"requirements/base.txt": ""}, "-r requirements/base.txt"),
-        ({"requirements.txt": "-e ../common"}, "common, which requirements.txt names"),
-        ({"requirements.txt": "", "pyproject.toml": PROJECT, "src/shop.py": ""}, "add the line `-e .`"),
-        ({"environment.yml": ""}, "ignores environment.yml"),
-        ({"setup.cfg": "[options]\n"}, "ignores setup.cfg"),
-        ({"pyproject.toml": '[dependency-groups]\nmain = ["six"]'}, "ignores [dependency-groups]"),
-        ({**poetry_lock("six"), "requirements.txt": ""}, "ignores poetry.lock, and installs requirements.txt"),
-        ({**poetry_lock("six"), "uv.lock": ""}, "ignores poetry.lock, and installs uv.lock"),
-        ({"pyproject.toml": PROJECT, "requirements.txt": "six"}, "ignores some-client in pyproject.toml"),
         ({"pyproject.toml": f"{PROJECT}[tool.uv.sources]"}, "run `uv lock`"),
-        ({"pyproject.toml": POETRY_APPLICATION}, "run `poetry lock`"),
         ({"pyproject.toml": built_by("hatchling.build", "versioningit") + DYNAMIC}, "versioningit takes"),
         (poetry_lock("click", "8.1.7"), "`poetry update click`"),
         (poetry_lock("kopf", "1.37.2"), "`poetry add 'kopf"),
         (uv_lock_with_old_click("dependencies"), "`uv lock --upgrade-package click`"),
-        (poetry_lock("lib", rest='source = {type = "directory", url = "../lib"}'), "can't read ../lib"),
         (poetry_lock("opkit-k8s", rest=IN_PROJECT), "add the extra `metrics`"),
         (poetry_lock("opkit-k8s", rest=f'groups = ["dev"]\n{IN_PROJECT}'), "move it to the main dependencies"),
         ({**poetry_lock("six"), ".dockerignore": "*.lock"}, "add the line !poetry.lock"),
@@ -167,8 +117,22 @@ def test_what_the_image_would_miss_is_reported(generate, files, note):
     ],
 )
 @pytest.mark.full(keep=2)
-def test_a_project_that_is_installed_as_declared_gets_no_note(generate, files):
-    assert "#" not in generate(files).stderr
+def test_a_project_that_is_installed_as_declared_gets_no_warning(generate, files):
+    assert generate(files).stderr.count("#") == 1
+
+
+@pytest.mark.parametrize(
+    ("files", "installed"),
+    [
+        ({"Pipfile.lock": ""}, "only opkit; list any other dependencies in requirements.txt"),
+        ({"pyproject.toml": PROJECT, "pdm.lock": ""}, "pyproject.toml, and no other"),
+        ({**poetry_lock("six"), "requirements.txt": ""}, "requirements.txt, and no other"),
+        ({**poetry_lock("six"), "uv.lock": ""}, "uv.lock, and no other"),
+    ],
+)
+@pytest.mark.full(keep=2)
+def test_the_file_that_the_image_installs_is_named(generate, files, installed):
+    assert f"# the image installs {installed}" in generate(files).stderr
 
 
 def test_a_dockerfile_from_before_the_wheel_was_locked_is_reported(generate):
@@ -216,17 +180,6 @@ def test_a_build_context_above_the_handlers_ships_the_whole_project(generate, op
 
 
 @pytest.mark.parametrize(
-    ("name", "text", "line"),
-    [("requirements.txt", "six", "-r shop/requirements.txt"), ("pyproject.toml", PROJECT, "./shop")],
-)
-def test_a_dependency_file_below_the_build_context_is_reported(generate, name, text, line):
-    files = {f"shop/src/{module}": code for module, code in MODULES.items()} | {f"shop/{name}": text}
-    notes = generate(files, "shop/src", "--build-context=.").stderr
-    assert f"ignores the dependencies in shop/{name}" in notes and f"`{line}`" in notes
-    assert "#" not in generate({"requirements.txt": line}, "shop/src", "--build-context=.").stderr
-
-
-@pytest.mark.parametrize(
     "files",
     [{"requirements.txt": f"./{OLD_WHEEL}"}, poetry_lock("opkit-k8s", rest=IN_PROJECT.replace(WHEEL, OLD_WHEEL))],
 )
@@ -259,13 +212,11 @@ def test_an_image_with_an_older_opkit_than_its_deployment_is_reported(write, opk
     assert re.findall(r"# (\S+) installs opkit \S+, which may not start", result.stderr) == [reported] * bool(reported)
 
 
-def test_the_lock_file_of_a_workspace_is_reported_for_its_member(generate):
+def test_a_member_with_the_handlers_that_the_workspace_does_not_need_is_reported(generate):
     member = {f"shop/{name}": text for name, text in {**MODULES, "pyproject.toml": PROJECT}.items()}
-    result = generate({**member, "uv.lock": '[manifest]\nmembers = ["shop"]'}, "shop")
-    assert "ignores the workspace's uv.lock" in result.stderr
-
     lock = 'package = [{name = "top", source = {virtual = "."}}, {name = "shop", source = {editable = "shop"}}]'
-    assert "ignores the dependencies of shop" in generate({"uv.lock": lock}, "shop", "--build-context=.").stderr
+    result = generate({**member, "uv.lock": lock}, "shop", "--build-context=.")
+    assert "ignores the dependencies of shop" in result.stderr
 
 
 @pytest.mark.parametrize("path", ["LICENSE", "legal/terms.txt"])

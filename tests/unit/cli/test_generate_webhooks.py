@@ -402,11 +402,12 @@ def test_damaged_previous_configuration_is_replaced(generate, folder):
 
 
 def test_image_gets_the_extra_that_auto_needs(generate):
-    assert generate(MUTATE, "dockerfile", *CERT_MANAGER).stderr == ""
+    installed = "# the image installs only opkit; list any other dependencies in requirements.txt\n"
+    assert generate(MUTATE, "dockerfile", *CERT_MANAGER).stderr == installed
     assert "needs opkit's extra `webhooks`" in generate(MUTATE, "--out", "config").stderr
     assert "needs opkit's extra `webhooks`" in generate(MUTATE).stderr
     assert "[metrics,webhooks]" in generate(MUTATE, "dockerfile", "--out", "-").stdout
-    assert generate(MUTATE, "dockerfile", "--force").stderr == ""
+    assert generate(MUTATE, "dockerfile", "--force").stderr == installed
 
 
 def test_rule_for_the_certificate_does_not_hide_an_undeclared_read(generate, folder):

@@ -118,7 +118,11 @@ def test_generate_reports_requirements_that_exclude_the_supported_kopf(write, op
     write(files)
     result = opkit_command("generate", "dockerfile")
     assert result.exit_code == 0
-    assert conflict in result.stderr and kopf_version.REQUIREMENT in result.stderr if conflict else not result.stderr
+    *warnings, installed = result.stderr.splitlines()
+    if conflict:
+        assert conflict in result.stderr and kopf_version.REQUIREMENT in result.stderr
+    else:
+        assert installed.startswith("# the image installs") and not warnings
 
 
 def test_generate_reports_an_earlier_dockerfile_that_would_downgrade_kopf(write, opkit_command):
