@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
-from opkit._files import helm_templates, reader
+from opkit._files import reader
 
 Warn = Callable[[str], object]
 
@@ -16,6 +16,7 @@ _INCOMPLETE = (
     "a CRD needs metadata.name, and group, names, scope and versions in its spec; "
     "if this is a patch or a template, name the output of `kustomize build` or `helm template`"
 )
+_RENDER = "run `helm template CHART --include-crds > crds.yaml`, and name that file"
 _SUFFIXES = (".yaml", ".yml", ".json")
 _BEFORE_DOCUMENT = re.compile(r"^(?=---\s)", re.MULTILINE)
 _IS_CRD = re.compile(rf"""^(kind|\s*"kind"):\s*["']?{_CRD}\b""", re.MULTILINE)
@@ -44,7 +45,7 @@ def read_named_crds(paths: Iterable[Path], warn: Warn) -> list[tuple[Path, dict[
     """
     Return the CRDs in these files and directory trees, each with its file.
 
-    Raises `FileError` for a path without a CRD, and for a CRD that can't be read, such as a template that needs Helm.
+    Raises `FileError` for a path without a CRD, and for a CRD that can't be read, such as a Helm template.
     """
     return [found for path in paths for found in _in_path(path, warn)]
 
@@ -69,11 +70,12 @@ def is_v1(crd: dict[str, Any]) -> bool:
 
 
 def only_crds(file: Path) -> list[dict[str, Any]]:
-    """Return the CRDs in a Helm template, or none if it has other objects too. Raises `FileError` if it needs Helm."""
-    parts = [(line, part) for line, part in _parts(reader.read_text(file)) if re.search("^kind:", part, re.MULTILINE)]
+    """Return the CRDs in a file, or none if it has other objects too. Raises `FileError` for a Helm template."""
+    text = reader.read_text(file)
+    parts = [(line, part) for line, part in _parts(text) if re.search("^kind:", part, re.MULTILINE)]
     if not all(_IS_CRD.search(part) for _, part in parts):
         return []
-    return [crd for line, part in parts for crd in _crds(_parse_named(part, file, line))]
+    return [crd for line, part in parts for crd in _crds(_parse_named(part, file, line, text))]
 
 
 def _in_path(path: Path, warn: Warn) -> list[tuple[Path, dict[str, Any]]]:
@@ -136,9 +138,10 @@ def _documents(file: Path, warn: Warn, *, is_named: bool = False) -> Iterator[An
     # Other files may have any encoding. UTF-16 has NUL bytes.
     if _CRD.encode() not in data.replace(b"\0", b""):
         return
-    for line, part in _parts(reader.with_final_newline(reader.decode(data, file))):
+    text = reader.with_final_newline(reader.decode(data, file))
+    for line, part in _parts(text):
         if is_named and _IS_CRD.search(part):
-            yield from _parse_named(part, file, line)
+            yield from _parse_named(part, file, line, text)
         elif _CRD in part:
             try:
                 yield from reader.parse_documents(part, file, first_line=line)
@@ -147,11 +150,22 @@ def _documents(file: Path, warn: Warn, *, is_named: bool = False) -> Iterator[An
                 warn(f"Ignoring a CRD: {error}{hint}")
 
 
-def _parse_named(part: str, file: Path, line: int) -> list[Any]:
-    documents = helm_templates.parse_documents(part, file, line)
-    if "{{" in part and not all(map(is_complete, _crds(documents))) and "templates" in file.absolute().parts:
-        raise reader.FileError(f"{file}:{line}: {_INCOMPLETE}")
-    return documents
+def _parse_named(part: str, file: Path, line: int, text: str) -> list[Any]:
+    """Parse one CRD in the `text` of a file. Raises `FileError` if it is invalid, or a Helm template."""
+    # In a chart, even valid YAML may depend on an `if` in another document. Elsewhere, braces are the CRD's own text.
+    if "{{" in text and _is_among_templates(file):
+        raise reader.FileError(f"{file}:{line}: the CRD is in a Helm template, which opkit does not render; {_RENDER}")
+    try:
+        return reader.parse_documents(part, file, first_line=line)
+    except reader.FileError as error:
+        if "{{" in part:
+            raise reader.FileError(f"{error}; if it is a Helm template, {_RENDER}") from None
+        raise
+
+
+def _is_among_templates(file: Path) -> bool:
+    folders = (folder for folder in file.absolute().parents if folder.name == "templates")
+    return any(folder.with_name("Chart.yaml").is_file() for folder in folders)
 
 
 def _parts(text: str) -> Iterator[tuple[int, str]]:

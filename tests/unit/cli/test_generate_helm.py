@@ -5,6 +5,7 @@ import json
 import pytest
 import yaml
 
+from opkit._apiserver.http.manifests import ManifestError
 from tests.unit.cli.test_generate import HANDLERS, TYPED, files
 from tests.unit.cli.test_generate_webhooks import CLASSES, CONVERT, validate
 
@@ -178,10 +179,12 @@ def test_a_crd_file_needs_the_annotation_that_keeps_it(generate, write, folder):
 
 
 @pytest.mark.full
-def test_the_charts_crds_can_be_named_for_tests(generate, write, event_injector, folder):
+def test_tests_work_beside_the_chart_but_refuse_its_crds(generate, write, event_injector, folder):
     write(typed=BRACES, plain=HANDLERS.replace("webapps", "shops"))
     generate("typed.py")
-    op = event_injector(folder / "plain.py", crds=folder / "chart")
+    with pytest.raises(ManifestError, match="`helm template"):
+        event_injector(folder / "plain.py", crds=folder / "chart")
+    op = event_injector(folder / "typed.py")
     assert op.get(op.add(("example.com", "v1", "shops"), "a", spec={"size": 2})).spec == {"size": 2, "text": "{{ a }}"}
 
 

@@ -83,13 +83,13 @@ def test_a_guess_with_other_names_is_replaced(event_injector, handlers, code, na
     assert greeting(op) == GREETED and crd_names(op) == ["mice.shop.io"]
 
 
-@pytest.mark.parametrize("way", ["file", "folder", "list", "template", "add", "add by name"])
+@pytest.mark.parametrize("way", ["file", "folder", "list", "add", "add by name"])
 @pytest.mark.full(keep=2)
 def test_each_way_of_creating_a_crd_replaces_the_guess(event_injector, handlers, tmp_path, way):
     op = event_injector(handlers(OPKIT.format(EXACT)))
     (tmp_path / "chart").mkdir()
-    file, text = tmp_path / "chart/mice.yaml", yaml.safe_dump(crd())
-    file.write_text("{{- if .Values.crds }}\n" + text + "{{- end }}\n" if way == "template" else text)
+    file = tmp_path / "chart/mice.yaml"
+    file.write_text(yaml.safe_dump(crd()))
     if way == "add":
         op.add(crd() | {"status": {"acceptedNames": {"kind": "", "plural": ""}, "storedVersions": []}})
     elif way == "add by name":

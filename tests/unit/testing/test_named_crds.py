@@ -15,38 +15,7 @@ OTHER = DEFINITION.replace("default: 3", "default: 4")
 BETA = OTHER.replace("k8s.io/v1", "k8s.io/v1beta1")
 PATCH = DEFINITION.partition("  group:")[0] + "  conversion: {strategy: None}\n"
 
-CHART = (
-    "{{/*\nThe CRD.\n*/}}\n{{- if .Values.installCRDs -}}\n{{- $name := .Release.Name }}\n---"
-    + DEFINITION.replace(
-        NAME,
-        """metadata:
-  name: webs.x.io
-  labels: {{- include "web.labels" . | nindent 4 }}
-    version: "{{ .Chart.Version }}"
-    team: web
-  {{- with .Values.annotations }}
-  annotations:
-    {{- range $key, $value := . }}
-    {{ $key }}: {{ $value | quote }}
-    {{- end }}
-    {{- toYaml . | nindent 4 }}
-  {{- end }}
-""",
-    )
-    + """\
-                # {{ .Values.comment }}
-              text:
-                type: string
-                default: '{{ "{{" }} name }}'
-                description: Read by {{ .Release.Name }}.
-  conversion:
-    strategy: Webhook
-    webhook:
-      clientConfig:
-        {{- include "web.service" . | nindent 8 }}
-{{- end }}
-"""
-)
+CONDITIONAL = "{{- if .Values.installCRDs }}\n" + DEFINITION + "{{- end }}\n"
 DEPLOYMENT = "kind: Deployment\n# needs the CustomResourceDefinition\n{{- range .Values.x }}\na: {{ . }}\n{{- end }}\n"
 
 
@@ -67,18 +36,12 @@ def project(tmp_path):
     "files",
     [
         {"crds/web.yaml": DEFINITION, "templates/app.yaml": DEPLOYMENT, "Chart.yaml": "name: web"},
-        {"templates/crd.yaml": CHART, "templates/app.yaml": DEPLOYMENT},
-        {"templates/all.yaml": f"{DEPLOYMENT}---\n{CHART}---\n{DEPLOYMENT}"},
-        {
-            "templates/crd.yaml": DEFINITION.replace(
-                NAME, "metadata: {name: webs.x.io, labels: {a: '{{ .Values.a }}'}}\n"
-            )
-        },
+        {"templates/crd.yaml": DEFINITION, "templates/app.yaml": DEPLOYMENT, "Chart.yaml": "name: web"},
         {"a/patch.yaml": PATCH, "b/beta.yaml": BETA, "c/d/web.yml": DEFINITION, "e/copy.yaml": DEFINITION},
         {".old/web.yaml": OTHER, "a/web.yaml": OTHER, "web.yaml": DEFINITION},
         {"web.yaml": DEFINITION + "              text: {type: string, default: '{{ .Values.a }}'}\n"},
     ],
-    ids=["crds", "template", "shared file", "quoted label", "kustomize", "nearest", "braces of its own"],
+    ids=["crds", "plain template", "kustomize", "nearest", "braces of its own"],
 )
 @pytest.mark.full(keep=2)
 def test_the_crd_in_a_directory_is_used(event_injector, project, tmp_path, files):
@@ -86,30 +49,28 @@ def test_the_crd_in_a_directory_is_used(event_injector, project, tmp_path, files
     assert size(event_injector(handlers, crds=tmp_path / "deploy")) == 3
 
 
-def test_a_template_keeps_its_plain_labels_and_escaped_braces(event_injector, project, tmp_path):
-    op = event_injector(project({"templates/crd.yaml": CHART}), crds=tmp_path / "templates")
-    assert op.get("customresourcedefinitions", "webs.x.io")["metadata"]["labels"] == {"team": "web"}
-    assert op.get(op.add("webs", "a", spec={}))["spec"]["text"] == "{{ name }}"
-
-
 @pytest.mark.full(keep=2)
 @pytest.mark.parametrize(
-    ("old", "new"),
+    ("name", "text"),
     [
-        ("group: x.io", "group: {{ .Values.group }}"),
-        ("group: x.io", 'group: "x.{{ $domain }}"'),
-        ("{type: integer, default: 3}", "{type: string, default: '{{ .Values.size }}'}"),
-        ("  scope: Namespaced", "{{- if .Values.a }}\n  scope: Namespaced\n{{- else }}\n  scope: Cluster\n{{- end }}"),
-        ("              size:", '              {{- include "more" . | nindent 14 }}\n              size:'),
-        (DEFINITION.partition(NAME)[2], '{{ include "spec" . }}\n'),
+        ("templates/crd.yaml", CONDITIONAL),
+        ("templates/crds/crd.yaml", "{{- if .Values.a }}\n---" + DEFINITION + "---\n{{- end }}\n"),
+        ("templates/crd.yaml", DEFINITION.replace("{type: integer, default: 3}", "{default: '{{ .Values.a }}'}")),
+        ("copied/crd.yaml", CONDITIONAL),
     ],
-    ids=["value", "quoted name", "quoted default", "else", "included fields", "included spec"],
+    ids=["condition", "condition in another document", "quoted default", "outside templates"],
 )
-def test_a_template_that_needs_helm_is_reported(event_injector, project, tmp_path, old, new):
+def test_a_template_is_refused(event_injector, project, tmp_path, name, text):
     unrelated = DEFINITION.replace("x.io", "y.io")
-    handlers = project({"chart/templates/crd.yaml": DEFINITION.replace(old, new), "chart/crds/y.yaml": unrelated})
+    handlers = project({f"chart/{name}": text, "chart/crds/y.yaml": unrelated, "chart/Chart.yaml": "name: web"})
     with pytest.raises(ManifestError, match=r"crd\.yaml.*`helm template"):
         event_injector(handlers, crds=tmp_path / "chart")
+
+
+def test_a_template_can_not_be_applied(event_injector, project, tmp_path):
+    op = event_injector(project({"src/crd.yaml": DEFINITION, "chart/templates/crd.yaml": CONDITIONAL}))
+    with pytest.raises(ManifestError, match=r"crd\.yaml.*`helm template"):
+        op.apply(tmp_path / "chart/templates")
 
 
 @pytest.mark.parametrize(
