@@ -7,11 +7,8 @@ from collections.abc import AsyncIterator, Collection, Iterator, Sequence
 
 import click
 
-from opkit._cli.connection_options import chosen_cluster
-from opkit._cli.failure import report_errors
-from opkit._cli.namespaces import namespace_names
-from opkit._cli.output import echo, echo_lines
-from opkit._cli.status_client import NotFoundFailure
+from opkit._cli.connection_options import chosen_cluster, namespace_names
+from opkit._cli.output import NotFoundFailure, echo, echo_lines, report_errors
 from opkit._client.remote import RemoteCluster
 from opkit._core.api.body import Raw, finalizers, is_deleting, metadata, reference
 from opkit._core.api.resource import Resource, ResourceSelector

@@ -1,16 +1,15 @@
 """Implement `opkit apiserver`, which runs the embedded API server without an operator."""
 
 import asyncio
-import contextlib
-import signal
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 
 import click
 
+from opkit._cli.signals import on_signals
 from opkit.errors import ApiError, OpkitError
 lazy from opkit._apiserver.http.embedded import embedded_server
-lazy from opkit._cli.embedded import copy_kubeconfig
+lazy from opkit._cli.embedded.kubeconfig import copy_kubeconfig
 
 
 @click.command()
@@ -62,23 +61,10 @@ async def _serve(
         if kubeconfig is not None:
             # A script may pass a file from `mktemp`.
             copy_kubeconfig(embedded.kubeconfig, kubeconfig, "--kubeconfig", may_be_empty=True)
-        with _signals() as interrupted:
+        interrupted = asyncio.Event()
+        with on_signals(lambda _: interrupted.set()):
             click.echo(
                 f"The embedded API server listens on {embedded.server.url}. To use it:\n\n"
                 f"    export KUBECONFIG={kubeconfig or embedded.kubeconfig}\n"
             )
             await interrupted.wait()
-
-
-@contextlib.contextmanager
-def _signals() -> Iterator[asyncio.Event]:
-    """Yield an event that is set on SIGINT or SIGTERM."""
-    loop = asyncio.get_running_loop()
-    asked = asyncio.Event()
-    for number in (signal.SIGINT, signal.SIGTERM):
-        loop.add_signal_handler(number, asked.set)
-    try:
-        yield asked
-    finally:
-        for number in (signal.SIGINT, signal.SIGTERM):
-            loop.remove_signal_handler(number)

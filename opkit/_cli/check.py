@@ -7,10 +7,9 @@ from typing import Any
 
 import click
 
-from opkit._cli.failure import report_errors, with_relative_paths
 from opkit._cli.installation_options import crds_option, known_kinds
 from opkit._cli.loading import load_offline
-from opkit._cli.output import echo
+from opkit._cli.output import echo, report_errors, with_relative_paths
 from opkit._cli.project_options import project_value, with_project_defaults
 from opkit._core.api import namespace_patterns
 from opkit._generate.checks import name_notes, never_called

@@ -84,11 +84,6 @@ class ChildProcess:
         self.link.close()
 
 
-def make_non_inheritable(descriptor: int) -> None:
-    """Keep subprocesses of handlers from inheriting a file descriptor, which they would hold open."""
-    os.set_inheritable(descriptor, False)
-
-
 def wait_for_start_message(link: socket.socket, report: bytes = b"") -> None:
     """Send `report` to the parent process, and block until it allows this child to start. Exit if it is gone."""
     with contextlib.suppress(ConnectionError):

@@ -1,14 +1,16 @@
-"""Select a cluster from the `--kubeconfig` and `--context` options."""
+"""Implement the options that select a cluster or its namespaces, and set the environment for that cluster."""
 
 import contextlib
+import os
 from collections.abc import Iterator
 from pathlib import Path
 
 import click
 
-from opkit._cli.environment import changed_environment
-from opkit._client.auth import kubeconfig as files
 from opkit.errors import CredentialsError
+lazy from opkit._client.auth import kubeconfig as files
+lazy from opkit._core.api import namespace_patterns
+lazy from opkit._generate.deployment_options.table import namespace_list
 
 
 @contextlib.contextmanager
@@ -46,3 +48,39 @@ def embedded_environment(kubeconfig: Path) -> contextlib.AbstractContextManager[
     The in-cluster variables are unset, so that client libraries and subprocesses in a pod can't reach the real cluster.
     """
     return changed_environment(KUBECONFIG=str(kubeconfig), KUBERNETES_SERVICE_HOST=None, KUBERNETES_SERVICE_PORT=None)
+
+
+@contextlib.contextmanager
+def changed_environment(**variables: str | None) -> Iterator[None]:
+    """Set environment variables for the duration of the block. A value of `None` unsets the variable."""
+
+    def update(values: dict[str, str | None]) -> None:
+        for name, value in values.items():
+            if value is None:
+                os.environ.pop(name, None)
+            else:
+                os.environ[name] = value
+
+    before = {name: os.environ.get(name) for name in variables}
+    update(variables)
+    try:
+        yield
+    finally:
+        update(before)
+
+
+def namespace_names(context: click.Context, option: click.Parameter, values: tuple[str, ...]) -> tuple[str, ...]:
+    """Return the namespace names of a repeatable, comma-separated option, and reject patterns such as `team-*`."""
+    names = namespace_list(context, option, values)
+    if patterns := set(names) - namespace_patterns.exact(names):
+        raise click.BadParameter(
+            f"{min(patterns)!r} is a pattern; this command needs namespace names, such as 'shop,blog'"
+        )
+    return names
+
+
+def one_namespace(_context: click.Context, _option: click.Parameter, value: str | None) -> str | None:
+    """Reject a comma-separated list of namespaces in a command that looks up a single object."""
+    if value is not None and "," in value:
+        raise click.BadParameter(f"{value!r} is a list; specify only the namespace of the object")
+    return value

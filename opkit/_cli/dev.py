@@ -8,29 +8,27 @@ A browser opens the web UI if the command runs interactively on a desktop.
 import asyncio
 import contextlib
 import os
-import signal
 import socket
 import sys
 import webbrowser
-from collections.abc import AsyncIterator, Iterator, Sequence
+from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
 from typing import Any
 
 import click
 
 from opkit._cli.connection_options import chosen_cluster, embedded_environment
-from opkit._cli.dev_options import DEV_OPTIONS
-from opkit._cli.failure import report_errors
-from opkit._cli.kopf_variables import KopfVariables
-from opkit._cli.output import echo
+from opkit._cli.output import echo, report_errors
 from opkit._cli.reload.reloader import Reloader
 from opkit._cli.run import run
-from opkit._cli.run_variables import reject_unknown_variables
+from opkit._cli.run_options.kopf_variables import KopfVariables
+from opkit._cli.run_options.variables import DEV_OPTIONS, reject_unknown_variables
+from opkit._cli.signals import on_signals
 from opkit._endpoints.server.address import LOOPBACK, Address, parse_address
 from opkit._generate.manifests.workload import UI_PORT
 lazy from opkit._apiserver.http.embedded import embedded_server
-lazy from opkit._cli.embedded import written_kubeconfig
-lazy from opkit._cli.embedded_webhooks import WebhookClient
+lazy from opkit._cli.embedded.kubeconfig import written_kubeconfig
+lazy from opkit._cli.embedded.webhooks import WebhookClient
 lazy from opkit._cli.reload.contents import ManifestApplier
 lazy from opkit._endpoints.server.listeners import bind
 
@@ -174,29 +172,17 @@ async def _run_embedded(
 async def _run(reloader: Reloader, page: _BrowserOpener) -> int:
     """Run the operator with reloading until a signal arrives. A second signal kills the child processes."""
     running = asyncio.create_task(reloader.run(), name="versions")
+
+    def stop(_number: int) -> None:
+        if running.cancelling():
+            reloader.kill()
+        else:
+            running.cancel()
+
     async with page:
-        with _signals(running, reloader), contextlib.suppress(asyncio.CancelledError):
+        with on_signals(stop), contextlib.suppress(asyncio.CancelledError):
             return await running
     return 0
-
-
-@contextlib.contextmanager
-def _signals(running: asyncio.Task[int], reloader: Reloader) -> Iterator[None]:
-    loop = asyncio.get_running_loop()
-
-    def on_signal() -> None:
-        if not running.cancelling():
-            running.cancel()
-        else:
-            reloader.kill()
-
-    for number in (signal.SIGINT, signal.SIGTERM):
-        loop.add_signal_handler(number, on_signal)
-    try:
-        yield
-    finally:
-        for number in (signal.SIGINT, signal.SIGTERM):
-            loop.remove_signal_handler(number)
 
 
 dev = _Dev(

@@ -8,8 +8,8 @@ from typing import Any
 
 import click
 
-from opkit._cli.namespaces import one_namespace
-from opkit._cli.output import echo_lines
+from opkit._cli.connection_options import one_namespace
+from opkit._cli.output import echo_lines, output_option
 from opkit._cli.status_client import StatusClient, status_client_options
 from opkit._endpoints.status.decisions import describe_decisions
 from opkit._endpoints.status.formatting import describe_triggers, duration, format_time, one_line
@@ -25,9 +25,7 @@ from opkit._endpoints.status.formatting import describe_triggers, duration, form
     help="The object's namespace. Optional if the name is unique.",
 )
 @click.option("-f", "--follow", is_flag=True, help="Keep printing new events and reconciles as they happen.")
-@click.option(
-    "-o", "--output", type=click.Choice(["text", "json"]), default="text", show_default=True, help="The output format."
-)
+@output_option
 @status_client_options
 def explain(client: StatusClient, resource: str, name: str, namespace: str | None, follow: bool, output: str) -> None:
     """

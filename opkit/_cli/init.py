@@ -7,9 +7,9 @@ from pathlib import Path
 
 import click
 
-from opkit._cli.failure import Failure
 from opkit._cli.generate import generate
 from opkit._cli.installation_options import opkit_source_option
+from opkit._cli.output import Failure
 from opkit._generate.image.opkit_source import OpkitSource
 from opkit._generate.scaffold.files import project_files
 from opkit._generate.scaffold.names import ResourceNames

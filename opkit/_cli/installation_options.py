@@ -13,7 +13,7 @@ from typing import Any
 
 import click
 
-from opkit._cli.failure import Failure, UsageFailure, report_errors, with_relative_paths
+from opkit._cli.output import Failure, UsageFailure, report_errors, with_relative_paths
 from opkit._cli.project_options import is_from_project, with_project_defaults
 from opkit._core.api import namespace_patterns
 from opkit._core.config.settings import LeaderElectionMode, Settings

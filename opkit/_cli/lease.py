@@ -9,11 +9,8 @@ from typing import Any
 
 import click
 
-from opkit._cli.connection_options import chosen_cluster
-from opkit._cli.failure import Failure, report_errors
-from opkit._cli.namespaces import one_namespace
-from opkit._cli.output import echo
-from opkit._cli.status_client import NotFoundFailure
+from opkit._cli.connection_options import chosen_cluster, one_namespace
+from opkit._cli.output import Failure, NotFoundFailure, echo, output_option, report_errors
 from opkit._client.remote import RemoteCluster
 from opkit._core.api.body import Raw, reference
 from opkit._core.api.resource import ResourceSelector
@@ -107,9 +104,7 @@ def owner_lines(found: dict[str, Any]) -> Iterator[str]:
 @click.option("-n", "--namespace", callback=one_namespace, metavar="NS", help="The namespace of the --owner object.")
 @click.option("--kubeconfig", metavar="FILE", help="The kubeconfig to use instead of KUBECONFIG.")
 @click.option("--context", metavar="NAME", help="The kubeconfig context to use instead of the current one.")
-@click.option(
-    "-o", "--output", type=click.Choice(["text", "json"]), default="text", show_default=True, help="The output format."
-)
+@output_option
 def lease(
     name: str,
     home: str | None,

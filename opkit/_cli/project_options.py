@@ -11,7 +11,7 @@ from typing import Any
 import click
 from click.core import ParameterSource
 
-from opkit._cli.failure import UsageFailure
+from opkit._cli.output import UsageFailure
 from opkit._files import reader
 from opkit._generate.deployment_options.table import OPTIONS
 from opkit._registry.plan.printing import short_path

@@ -7,10 +7,9 @@ from typing import Any
 
 import click
 
-from opkit._cli.failure import report_errors
-from opkit._cli.namespaces import namespace_names
-from opkit._cli.output import echo
-from opkit._cli.queue_options import backend_options
+from opkit._cli.connection_options import namespace_names
+from opkit._cli.output import echo, output_option, report_errors
+from opkit._cli.run_options.queue import backend_options
 from opkit._endpoints.status.formatting import duration, one_line, table
 from opkit.shared_queue import Counts, QueueBackend, Waiting
 
@@ -36,9 +35,7 @@ from opkit.shared_queue import Counts, QueueBackend, Waiting
 @click.option(
     "--forget", metavar="CONTROLLER", help="Delete the queued reconcile requests of a removed or renamed controller."
 )
-@click.option(
-    "-o", "--output", type=click.Choice(["text", "json"]), default="text", show_default=True, help="The output format."
-)
+@output_option
 @backend_options
 def queue(
     backend: QueueBackend | None,

@@ -2,30 +2,29 @@
 
 import asyncio
 import contextlib
-import dataclasses
 import functools
 import os
 import socket
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
 import click
 
-from opkit._cli.cluster_options import ClusterOptions, cluster_options
 from opkit._cli.connection_options import chosen_cluster
-from opkit._cli.election_options import election_options, kopf_options
-from opkit._cli.endpoints import EndpointOptions, OperatorRoutes, endpoint_options, open_listeners
-from opkit._cli.failure import report_errors
-from opkit._cli.kopf_variables import KopfVariables
 from opkit._cli.logs import LogFormat, configure, show_kopf_logs, use_log_lock
-from opkit._cli.queue_options import QueueOptions, queue_options
+from opkit._cli.output import report_errors
 from opkit._cli.reload.worker import current_dev_child
-from opkit._cli.run_variables import reject_unknown_variables
+from opkit._cli.run_options.cluster import ClusterOptions, cluster_options
+from opkit._cli.run_options.election import election_options, kopf_options
+from opkit._cli.run_options.endpoints import EndpointOptions, OperatorRoutes, endpoint_options, open_listeners
+from opkit._cli.run_options.kopf_variables import KopfVariables
+from opkit._cli.run_options.queue import QueueOptions, queue_options
+from opkit._cli.run_options.variables import reject_unknown_variables
+from opkit._cli.run_options.webhooks import WebhookOptions, check_webhooks, webhook_options
 from opkit._cli.signals import Signals, default_signals_in_forks, exit_for_handover, exit_with_leftovers
 from opkit._cli.supervisor.membership import current_worker
-from opkit._cli.webhook_options import WebhookOptions, check_webhooks, webhook_options
 from opkit._core.config.settings import LeaderElectionMode, ReconcileStrategy, Settings
 from opkit._endpoints.status.local_socket import serving_status
 from opkit._generate.deployment_options.record import flags
@@ -37,19 +36,20 @@ from opkit._registry.loader.isolation import import_library
 from opkit._runtime.operator import Operator
 from opkit._runtime.watchdog import Watchdog
 from opkit.errors import ApiError, CredentialsError
-lazy from opkit._cli.embedded_server import Embedded
-lazy from opkit._cli.embedded_webhooks import serving
-lazy from opkit._cli.summary import Summary
-lazy from opkit._cli.supervisor import parent
-lazy from opkit._cli.supervisor.responses import serving_parent
-lazy from opkit._cli.supervisor.supervisor import Supervisor
-lazy from opkit._cli.supervisor.worker import log_lock
-lazy from opkit._cli.until_idle import IdleWatch
+lazy from opkit._cli.embedded.server import Embedded
+lazy from opkit._cli.embedded.webhooks import serving
+lazy from opkit._cli.supervisor.endpoints import MergedRoutes
+lazy from opkit._cli.supervisor.supervisor import Supervisor, run_parent
+lazy from opkit._cli.supervisor.worker import log_lock, serving_parent
+lazy from opkit._cli.until_idle import IdleWatch, Summary
 
 logger = get_logger("opkit.run")
 
 # Seconds to wait for cancelled tasks at exit.
 _CANCEL_TIMEOUT = 1.0
+
+type _Servers = Sequence[contextlib.AbstractAsyncContextManager[object] | None]
+"""The servers that run beside the operator, in the order in which they start."""
 
 _STRATEGIES = [strategy.value for strategy in ReconcileStrategy]
 
@@ -193,7 +193,7 @@ def run(
     # For the clients that the modules create. The embedded server's kubeconfig is already selected.
     with chosen_cluster(cluster.kubeconfig, cluster.context):
         registry = load(paths, module)
-    summary = _summary() if until_idle else None
+    summary = Summary() if until_idle else None
     operator = Operator(
         registry=registry,
         settings=settings,
@@ -215,29 +215,19 @@ def run(
         cluster.check_applied_crds(operator.plan)
     check_webhooks(operator.plan, webhook, is_embedded=cluster.embedded)
     listeners = endpoints.listeners(OperatorRoutes(operator))
-    idle = _idle_watch(operator, summary, timeout)
+    idle = IdleWatch(operator, summary, timeout) if summary is not None else None
     if (dev_child := current_dev_child()) is not None:
         dev_child.wait_for_start(operator, watch_namespace)
     # Set the signals of forks before user code can fork.
     with chosen_cluster(kubeconfig, cluster.context), default_signals_in_forks():
         lingers = dev_child is None and not until_idle
-        servers = _Servers(
-            embedded=_embedded_server(own_server, operator, idle, str(kubeconfig)) if cluster.embedded else None,
-            endpoints=open_listeners(listeners),
-            webhooks=webhook.serving(operator, lingers=lingers) if webhook is not None else None,
-            status=serving_status(operator) if link is None else _serving_parent(link, operator),
-        )
+        servers = [
+            _embedded_server(own_server, operator, idle, str(kubeconfig)) if cluster.embedded else None,
+            open_listeners(listeners),
+            webhook.serving(operator, lingers=lingers) if webhook is not None else None,
+            serving_status(operator) if link is None else serving_parent(link, operator),
+        ]
         return _run_operator(operator, idle, servers)
-
-
-@dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
-class _Servers:
-    """Hold the servers that run beside the operator."""
-
-    embedded: contextlib.AbstractAsyncContextManager[object] | None
-    endpoints: contextlib.AbstractAsyncContextManager[object]
-    webhooks: contextlib.AbstractAsyncContextManager[object] | None
-    status: contextlib.AbstractAsyncContextManager[object]
 
 
 def _check_usage(
@@ -270,16 +260,6 @@ def _settings(
         option.apply(settings, deployment.get(option.run_name))
     queue.apply(settings)
     return settings
-
-
-def _summary() -> Summary:
-    return Summary()
-
-
-def _idle_watch(operator: Operator, summary: Summary | None, timeout: float | None) -> IdleWatch | None:
-    if summary is None:
-        return None
-    return IdleWatch(operator, summary, timeout)
 
 
 def _prepare_kopf(operator: Operator, *, is_standalone: bool) -> None:
@@ -334,10 +314,6 @@ def _run_operator(operator: Operator, idle: IdleWatch | None, servers: _Servers)
     return status
 
 
-def _serving_parent(link: socket.socket, operator: Operator) -> contextlib.AbstractAsyncContextManager[None]:
-    return serving_parent(link, operator)
-
-
 def _run_processes(
     count: int,
     endpoints: EndpointOptions,
@@ -352,8 +328,8 @@ def _run_processes(
 
     async def main(lock_file: int, sockets: list[socket.socket]) -> int:
         supervisor = Supervisor(count, lock_file, endpoints.port("--trigger"), [one.fileno() for one in sockets])
-        listeners = endpoints.listeners(parent.merged_routes(supervisor)) if endpoints.requested else []
-        return await parent.run(supervisor, server=server(supervisor.stop), endpoints=open_listeners(listeners))
+        listeners = endpoints.listeners(MergedRoutes(supervisor.children)) if endpoints.requested else []
+        return await run_parent(supervisor, server=server(supervisor.stop), endpoints=open_listeners(listeners))
 
     bound: contextlib.AbstractContextManager[list[socket.socket]]
     bound = webhook.bound() if webhook is not None else contextlib.nullcontext([])
@@ -381,7 +357,7 @@ async def _run(operator: Operator, idle: IdleWatch | None, signals: Signals, ser
         # Start the watchdog first, since startup handlers can block the loop too.
         stack.enter_context(Watchdog(loop, shutdown_timeout=signals.time_left, give_up=signals.give_up))
         # Serve from before startup until after shutdown, so that probes and the final scrape succeed.
-        for server in (servers.embedded, servers.endpoints, servers.webhooks, servers.status):
+        for server in servers:
             if server is not None:
                 await stack.enter_async_context(server)
         waiting = asyncio.create_task(idle.run(), name="until idle") if idle else None

@@ -24,8 +24,8 @@ from types import FrameType, TracebackType
 from typing import NoReturn, Protocol
 lazy import multiprocessing
 
-from opkit._core.config.settings import Settings
 from opkit._logging import get_logger
+lazy from opkit._core.config.settings import Settings
 
 _NO_DESCRIPTOR = -1
 
@@ -142,11 +142,22 @@ _CLEANUP_TIME = 5.0
 # Seconds to write the final log lines. The pipe may be full, or a blocked thread may hold the logging lock.
 _FLUSH_TIMEOUT = 1.0
 
-_NUMBERS = (signal.SIGINT, signal.SIGTERM)
-
 
 STUCK = 70
 """The exit status of a process that could not stop its handlers before another replica takes over its objects."""
+
+
+@contextlib.contextmanager
+def on_signals(callback: Callable[[signal.Signals], None]) -> Iterator[None]:
+    """Have the running event loop handle SIGINT and SIGTERM during the block, in a process that runs no handlers."""
+    loop = asyncio.get_running_loop()
+    for number in _SIGNALS:
+        loop.add_signal_handler(number, callback, number)
+    try:
+        yield
+    finally:
+        for number in _SIGNALS:
+            loop.remove_signal_handler(number)
 
 
 class Stoppable(Protocol):
@@ -177,7 +188,7 @@ class Signals:
 
         Call this from the event loop, in the main thread.
         """
-        for number in _NUMBERS:
+        for number in _SIGNALS:
             signal.signal(number, self._interrupt)
         self._loop = loop
         try:

@@ -7,7 +7,7 @@ from typing import Any
 
 import click
 
-from opkit._cli.output import echo
+from opkit._cli.output import echo, output_option
 from opkit._cli.status_client import StatusClient, status_client_options
 from opkit._endpoints.status.formatting import describe_triggers, duration, one_line, table
 
@@ -19,9 +19,7 @@ _LATE = 0.5
 
 
 @click.command()
-@click.option(
-    "-o", "--output", type=click.Choice(["text", "json"]), default="text", show_default=True, help="The output format."
-)
+@output_option
 @status_client_options
 def status(client: StatusClient, output: str) -> None:
     """

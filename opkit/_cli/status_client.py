@@ -11,7 +11,7 @@ from typing import Any
 
 import click
 
-from opkit._cli.failure import Failure, UsageFailure
+from opkit._cli.output import Failure, NotFoundFailure, UsageFailure
 from opkit._core.safe_text import without_credentials
 from opkit._endpoints.status import sockets
 from opkit._files import reader
@@ -23,12 +23,6 @@ _NONE = (
     "no operator is running on this machine as this user; run this command in its pod with `kubectl "
     "exec`, or start it with --ui ADDRESS and pass --url"
 )
-
-
-class NotFoundFailure(click.ClickException):
-    """Report, with exit status 3, that the requested object or resource was not found."""
-
-    exit_code = 3
 
 
 class StatusClient:

@@ -20,7 +20,7 @@ from opkit._apiserver.http.manifests import (
     with_generated_crds,
 )
 from opkit._apiserver.store import ClusterStore
-from opkit._cli.embedded_webhooks import WebhookClient
+from opkit._cli.embedded.webhooks import WebhookClient
 from opkit._core.api.body import Raw, reference
 from opkit.errors import Invalid
 

@@ -7,15 +7,16 @@ If the changed code fails to load, the new process prints the error and the prev
 import asyncio
 import contextlib
 import json
+import math
+import os
 import socket
+import sys
 import time
 from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, Protocol
 
 from opkit._cli.child_process import ChildProcess
-from opkit._cli.reload.changes import FileWatcher
-from opkit._cli.reload.terminal import TerminalMode
 from opkit._cli.reload.worker import VARIABLE
 from opkit._core.api.body import Raw
 from opkit._registry.plan.printing import short_path
@@ -28,6 +29,18 @@ _USAGE_ERROR = 2
 """The exit status of a usage error, which no file change can fix."""
 
 Log = Callable[[str], None]
+
+
+# Seconds between polls.
+_POLL_INTERVAL = 0.5
+
+Stamp = tuple[int, int]
+
+
+if sys.platform != "win32":
+    import termios
+
+_STDIN = 0
 
 
 class Contents(Protocol):
@@ -43,6 +56,60 @@ class Contents(Protocol):
 
     async def activate(self, webhooks: Raw | None) -> None:
         """Register the webhooks of the process that runs from now on, and start applying the other manifests."""
+
+
+class FileWatcher:
+    """
+    Watch the files that a function returns. The set of files may change between polls.
+
+    Polling modification times and sizes works on every file system, without a library.
+    """
+
+    def __init__(self, find: Callable[[], Iterable[Path]], since: float = math.inf) -> None:
+        """Record the files' current state. Files modified after `since` (Unix time in nanoseconds) count as changed."""
+        self._find = find
+        self._seen = {path: stamp if stamp[0] < since else None for path, stamp in self._snapshot().items()}
+
+    async def change(self) -> list[Path]:
+        """Wait until files are created, modified or deleted, and return them."""
+        while True:
+            now = self._snapshot()
+            if changed := [path for path in now.keys() | self._seen if now.get(path) != self._seen.get(path)]:
+                self._seen = dict(now)
+                return sorted(changed)
+            await asyncio.sleep(_POLL_INTERVAL)
+
+    def _snapshot(self) -> dict[Path, Stamp]:
+        return {path: stamp for path in self._find() if (stamp := _stamp(path))}
+
+
+def _stamp(path: Path) -> Stamp | None:
+    try:
+        found = path.stat()
+    except OSError:
+        return None
+    return found.st_mtime_ns, found.st_size
+
+
+class TerminalMode:
+    """Save the mode of the terminal, if there is one. An operator killed at a debugger's prompt leaves no echo."""
+
+    def __init__(self) -> None:
+        self._saved = termios.tcgetattr(_STDIN) if _is_in_foreground() else None
+
+    def restore(self) -> None:
+        """Restore the saved mode."""
+        if self._saved is not None and _is_in_foreground():
+            with contextlib.suppress(termios.error):  # the terminal has been closed
+                termios.tcsetattr(_STDIN, termios.TCSANOW, self._saved)
+
+
+def _is_in_foreground() -> bool:
+    """Return whether this process may change the terminal. A background job would be stopped for that."""
+    try:
+        return os.tcgetpgrp(_STDIN) == os.getpgrp()
+    except OSError:
+        return False
 
 
 class OperatorProcess:

@@ -13,7 +13,7 @@ import socket
 import threading
 from collections.abc import Sequence
 
-from opkit._cli.child_process import make_non_inheritable, stop_orphan, wait_for_start_message
+from opkit._cli.child_process import stop_orphan, wait_for_start_message
 from opkit._registry.loader import loaded_files
 from opkit._registry.loader.isolation import import_library
 from opkit._runtime.operator import Operator
@@ -63,5 +63,5 @@ def current_dev_child() -> DevChild | None:
     if not descriptors:
         return None
     for descriptor in descriptors:
-        make_non_inheritable(descriptor)
+        os.set_inheritable(descriptor, False)  # subprocesses of handlers would hold it open
     return DevChild(*(socket.socket(fileno=descriptor) for descriptor in descriptors))

@@ -13,7 +13,6 @@ from typing import Any
 import aiohttp.web
 
 from opkit._cli.supervisor import merging
-from opkit._cli.supervisor import metrics as series
 from opkit._cli.supervisor.child import Child, ChildResponse
 from opkit._endpoints import trigger_server
 from opkit._endpoints.dashboard.routes import route_group as dashboard_routes
@@ -56,9 +55,9 @@ class MergedRoutes:
             pages = {number: one.body.decode() for number, one in responses.items() if one.status == 200}
             if reads.total:
                 # Merged like a child's page, since the children read the webhook certificate.
-                pages[0] = series.parent_page("certwatcher_read_certificate_total", reads.total)
-                pages[0] += series.parent_page("certwatcher_read_certificate_errors_total", reads.errors)
-            text = series.merged(pages) + series.parent_metric(
+                pages[0] = merging.parent_page("certwatcher_read_certificate_total", reads.total)
+                pages[0] += merging.parent_page("certwatcher_read_certificate_errors_total", reads.errors)
+            text = merging.metrics(pages) + merging.parent_metric(
                 "opkit_process_starts_total", {child.number: child.starts for child in self._children}
             )
             return aiohttp.web.Response(text=text, headers={"Content-Type": "text/plain; version=0.0.4; charset=utf-8"})

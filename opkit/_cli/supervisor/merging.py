@@ -1,14 +1,16 @@
 """
-Merge the health and status responses of several processes into one response of the same form.
+Merge the health, status and metrics responses of several processes into one response of the same form.
 
 A problem in one process is reported for the whole operator, with that process's number.
 """
 
 import itertools
+import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
 from opkit._endpoints.health import Phase
+from opkit._endpoints.metrics.families import FAMILIES
 from opkit._endpoints.status.failures import MAX_EXAMPLES, MAX_GROUPS
 
 Responses = Mapping[int, dict[str, Any]]
@@ -18,6 +20,12 @@ MissingResponses = Mapping[int, str]
 
 # The merged phase is the first of these that any process is in.
 _PHASES = (Phase.STARTING, Phase.LISTING, Phase.STOPPING, Phase.CUT_OFF, Phase.STANDBY, Phase.READY)
+
+
+LABEL = "process"
+
+_SAMPLE = re.compile(r"(?P<name>[^\s{]+)(?:\{(?P<labels>.*)\})?(?P<value>\s.*)")
+_LABELS = re.compile(r'([^\s=,]+)="((?:[^"\\]|\\.)*)"')
 
 
 def health(found: Responses, silent: MissingResponses, unhealthy: Iterable[int]) -> dict[str, Any]:
@@ -161,3 +169,45 @@ def explained(found: Iterable[dict[str, Any]]) -> dict[str, Any]:
     """Return the `opkit explain` response of the child process that the object is assigned to, or else the first."""
     found = list(found)
     return next((one for one in found if one["elsewhere"] is None), found[0])
+
+
+def metrics(pages: Mapping[int, str]) -> str:
+    """Merge Prometheus texts, with the label `process`. A metric's series stay together, as the format requires."""
+    heads: dict[str, list[str]] = {}
+    samples: dict[str, list[str]] = {}
+    for number, page in pages.items():
+        metric, new = "", False
+        for line in page.splitlines():
+            if line.startswith("# "):
+                name = line.split(" ", 3)[2]
+                if name != metric:
+                    metric, new = name, name not in heads
+                if new:
+                    heads.setdefault(metric, []).append(line)
+            elif line:
+                samples.setdefault(metric, []).append(_labelled(line, number))
+    return "".join(f"{line}\n" for metric in samples for line in (*heads.get(metric, ()), *samples[metric]))
+
+
+def _labelled(line: str, number: int) -> str:
+    found = _SAMPLE.fullmatch(line)
+    if found is None:
+        return line
+    labels = found["labels"] or ""
+    if f'{LABEL}="' in labels:  # rename the user's own label, as Prometheus does on a conflict
+        labels = _LABELS.sub(lambda one: f"exported_{one[0]}" if one[1] == LABEL else one[0], labels)
+    return f'{found["name"]}{{{LABEL}="{number}"{"," if labels else ""}{labels}}}{found["value"]}'
+
+
+def parent_metric(name: str, values: Mapping[int, int]) -> str:
+    """Return a metric that the parent process counts itself, as Prometheus text with one series per process."""
+    return _head(name) + "".join(f'{name}{{{LABEL}="{number}"}} {value}\n' for number, value in values.items())
+
+
+def parent_page(name: str, value: int) -> str:
+    """Return the parent's value of a metric that the child processes may also have, as input for `merged`."""
+    return f"{_head(name)}{name} {value}\n"
+
+
+def _head(name: str) -> str:
+    return f"# HELP {name} {FAMILIES[name].help}\n# TYPE {name} {FAMILIES[name].kind}\n"

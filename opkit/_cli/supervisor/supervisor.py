@@ -12,23 +12,26 @@ import os
 import secrets
 import signal
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 
+from opkit._cli.signals import on_signals
 from opkit._cli.supervisor.child import Child
 from opkit._cli.supervisor.link import Progress
 from opkit._cli.supervisor.worker import WorkerInfo
 from opkit._core.timing.backoff import exponential
+from opkit._endpoints.status.local_socket import serving_routes
 from opkit._leaderelection.pod_identity import PodIdentity
 from opkit._logging import get_logger
+lazy from opkit._cli.supervisor.endpoints import MergedRoutes
+lazy from opkit._endpoints.server.routes import RouteGroup
+lazy from opkit._endpoints.status.authentication import Authenticator
 
 logger = get_logger("opkit.run")
 
 # The restart delay in seconds doubles each time, and resets after a process has run for `_LONG` seconds.
 _FIRST_DELAY, _MAX_DELAY = 0.5, 30.0
 _LONG = 60.0
-
-_SIGNALS = (signal.SIGINT, signal.SIGTERM)
 
 
 class RestartBackoff:
@@ -71,7 +74,7 @@ class Supervisor:
 
     async def run(self) -> int:
         """Run until all children have exited, and return the exit status."""
-        with self._signals():
+        with on_signals(self._on_signal):
             try:
                 async with asyncio.TaskGroup() as lives:
                     for child in self.children:
@@ -104,18 +107,6 @@ class Supervisor:
             with contextlib.suppress(TimeoutError):
                 await asyncio.wait_for(self._stopping.wait(), delay)
 
-    @contextlib.contextmanager
-    def _signals(self) -> Iterator[None]:
-        """Handle SIGINT and SIGTERM during the block."""
-        loop = asyncio.get_running_loop()
-        for number in _SIGNALS:
-            loop.add_signal_handler(number, self._on_signal, number)
-        try:
-            yield
-        finally:
-            for number in _SIGNALS:
-                loop.remove_signal_handler(number)
-
     def _on_signal(self, number: signal.Signals) -> None:
         if not self._stopping.is_set():
             logger.info(
@@ -136,6 +127,21 @@ class Supervisor:
     def _end(self, signal_number: signal.Signals) -> None:
         for child in self.children:
             child.end(signal_number)
+
+
+async def run_parent(
+    supervisor: Supervisor,
+    *,
+    server: contextlib.AbstractAsyncContextManager[object],
+    endpoints: contextlib.AbstractAsyncContextManager[object],
+) -> int:
+    """Run the child processes while the embedded API server and HTTP listeners are open; return the exit status."""
+
+    def load() -> RouteGroup:
+        return MergedRoutes(supervisor.children).state(Authenticator())
+
+    async with server, endpoints, serving_routes(load):
+        return await supervisor.run()
 
 
 def _supervisor_id() -> str:

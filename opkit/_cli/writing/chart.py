@@ -6,8 +6,7 @@ from pathlib import Path
 
 import click
 
-from opkit._cli.failure import Failure
-from opkit._cli.output import write_lines
+from opkit._cli.output import Failure, write_lines
 from opkit._cli.writing.generation import Generation, WriteOptions
 from opkit._generate.crds import crd_sizes
 from opkit._generate.helm.chart import CRDS, Chart, read_crd

@@ -3,8 +3,7 @@
 import dataclasses
 from collections.abc import Callable, Iterable, Sequence
 
-from opkit._cli.failure import Failure
-from opkit._cli.output import write_lines
+from opkit._cli.output import Failure, write_lines
 from opkit._core.api.body import Raw
 from opkit._core.config.settings import LeaderElectionMode
 from opkit._generate.checks import name_notes, never_called

@@ -3,8 +3,7 @@
 from collections.abc import Sequence
 from pathlib import Path
 
-from opkit._cli.failure import Failure
-from opkit._cli.output import write, write_lines
+from opkit._cli.output import Failure, write, write_lines
 from opkit._core.safe_text import escape_line
 from opkit._generate.image import dockerignore, ignore_rules
 from opkit._generate.image.image import BuildContext, Image

@@ -6,8 +6,7 @@ from pathlib import Path
 
 import click
 
-from opkit._cli.failure import Failure
-from opkit._cli.output import write, write_lines
+from opkit._cli.output import Failure, write, write_lines
 from opkit._cli.project_options import is_from_project
 from opkit._cli.writing.generation import Generation, WriteOptions
 from opkit._cli.writing.image import check_wheel, refuse_to_replace, write_image

@@ -50,7 +50,6 @@ IMPORTED_BY_KOPF = {"jsonpatch", "kubernetes", "pykube", "multiprocessing", "pyd
 OPTIONAL_MODULES = {
     "opkit._apiserver",
     "opkit.shared_queue",
-    "opkit._cli.summary",
     "opkit._cli.until_idle",
     "opkit._runtime.kopf",
     "opkit._registry.predicates.kopf_state",

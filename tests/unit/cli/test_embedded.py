@@ -10,8 +10,9 @@ import yaml
 
 import opkit
 from opkit._apiserver.http.server import write_kubeconfig
-from opkit._cli.embedded import CreatedObjects, copy_kubeconfig, written_kubeconfig
-from opkit._cli.failure import Failure
+from opkit._cli.embedded.kubeconfig import copy_kubeconfig, written_kubeconfig
+from opkit._cli.embedded.server import CreatedObjects
+from opkit._cli.output import Failure
 from opkit.testing import FakeEventInjector
 
 

@@ -6,7 +6,7 @@ import click
 import click.testing
 import pytest
 
-from opkit._cli.endpoints import endpoint_options
+from opkit._cli.run_options.endpoints import endpoint_options
 from opkit._endpoints.server.routes import RouteGroup
 
 

@@ -11,7 +11,7 @@ import aiohttp.web
 import click
 import pytest
 
-from opkit._cli.endpoints import OperatorRoutes, endpoint_options
+from opkit._cli.run_options.endpoints import OperatorRoutes, endpoint_options
 from opkit._endpoints.server.listeners import opened
 from opkit._endpoints.server.routes import RouteGroup
 from opkit.errors import Unreachable

@@ -8,7 +8,7 @@ import pytest
 import opkit
 from opkit._apiserver.http.manifests import ManifestError, load
 from opkit._cli import logs, status_client
-from opkit._cli.summary import Summary
+from opkit._cli.until_idle import Summary
 from opkit.observer import Call
 
 UNSAFE, ESCAPED = "é\x1b[2J\r\x9b\u202e", r"é\x1b[2J\r\x9b\u202e"

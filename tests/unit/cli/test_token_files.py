@@ -4,7 +4,7 @@ import click
 import pytest
 from click.testing import CliRunner
 
-from opkit._cli.endpoints import endpoint_options
+from opkit._cli.run_options.endpoints import endpoint_options
 
 
 class Tokens:

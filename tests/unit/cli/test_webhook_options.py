@@ -5,7 +5,7 @@ import importlib.util
 import pytest
 
 import opkit
-from opkit._cli.webhook_options import check_webhooks
+from opkit._cli.run_options.webhooks import check_webhooks
 
 VALIDATE = 'import opkit\n@opkit.validate("v1", "configmaps")\ndef check(body): ...\n'
 RECONCILE = 'import opkit\n@opkit.reconcile("v1", "configmaps")\ndef reconcile(body): ...\n'

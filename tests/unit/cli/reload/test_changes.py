@@ -5,13 +5,13 @@ import os
 
 import pytest
 
-from opkit._cli.reload import changes
-from opkit._cli.reload.changes import FileWatcher
+from opkit._cli.reload import reloader
+from opkit._cli.reload.reloader import FileWatcher
 
 
 @pytest.fixture(autouse=True)
 def at_once(monkeypatch):
-    monkeypatch.setattr(changes, "_POLL_INTERVAL", 0)
+    monkeypatch.setattr(reloader, "_POLL_INTERVAL", 0)
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ import random
 import pytest
 
 from opkit._apiserver.http.manifests import ManifestError
-from opkit._cli.embedded_webhooks import WebhookClient
+from opkit._cli.embedded.webhooks import WebhookClient
 from opkit._cli.reload.contents import ManifestApplier
 from opkit._crd.placeholders import as_placeholder, is_placeholder, permissive_version
 from tests.support.internals import ClusterStore, permissive_crd

@@ -4,7 +4,7 @@ import prometheus_client
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from opkit._cli.supervisor import metrics
+from opkit._cli.supervisor import merging
 
 
 def page(**values):
@@ -19,7 +19,7 @@ def page(**values):
 
 def test_each_series_gets_a_process_label():
     """Each metric is declared once, because parsers reject duplicates."""
-    merged = metrics.merged({1: page(runs=3), 2: page(runs=4, more=5)})
+    merged = merging.metrics({1: page(runs=3), 2: page(runs=4, more=5)})
     families = {family.name: family for family in text_string_to_metric_families(merged)}
     assert merged.count("# TYPE runs_total ") == merged.count("# HELP took ") == 1
     assert [(one.labels, one.value) for one in families["runs"].samples if one.name == "runs_total"] == [
@@ -41,9 +41,9 @@ def test_each_series_gets_a_process_label():
 )
 def test_user_labels_are_preserved(line, expected):
     """A conflicting `process` label becomes `exported_process`, as in Prometheus."""
-    assert metrics.merged({2: f"{line}\n"}) == f"{expected}\n"
+    assert merging.metrics({2: f"{line}\n"}) == f"{expected}\n"
 
 
 def test_supervisor_counts_starts_per_process():
-    (family,) = text_string_to_metric_families(metrics.parent_metric("opkit_process_starts_total", {1: 1, 2: 3}))
+    (family,) = text_string_to_metric_families(merging.parent_metric("opkit_process_starts_total", {1: 1, 2: 3}))
     assert [(one.labels, one.value) for one in family.samples] == [({"process": "1"}, 1), ({"process": "2"}, 3)]

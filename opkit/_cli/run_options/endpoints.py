@@ -17,7 +17,7 @@ from typing import Any, Protocol
 import click
 lazy import cryptography
 
-from opkit._cli.failure import Failure
+from opkit._cli.output import Failure
 from opkit._cli.reload.worker import current_dev_child
 from opkit._cli.supervisor.membership import current_worker
 from opkit._endpoints.server.address import Address, is_loopback, parse_address, parse_url

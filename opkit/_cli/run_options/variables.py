@@ -11,7 +11,6 @@ from collections.abc import Sequence
 
 import click
 
-from opkit._cli.dev_options import DEV_OPTIONS
 from opkit._core.safe_text import escape_line
 
 _PREFIX = "OPKIT_RUN_"
@@ -19,6 +18,15 @@ _PREFIX = "OPKIT_RUN_"
 # Kubernetes gives a Pod variables for each Service in its namespace, and a Service may be called opkit-run-metrics.
 _SERVICE_VARIABLE = re.compile(r"\w+_(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT_\d+_(TCP|UDP|SCTP)(_ADDR|_PORT|_PROTO)?)")
 _SERVICE_URL = re.compile(r"(tcp|udp|sctp)://")
+
+
+DEV_OPTIONS = (
+    click.Option(
+        ["--cluster"], is_flag=True, help="Connect to the cluster in the kubeconfig, not to an embedded server."
+    ),
+    click.Option(["--browser/--no-browser"], default=True, help="Open the web UI in a browser (desktop only)."),
+)
+"""The options that `opkit dev` has in addition to those of `opkit run`."""
 
 
 def reject_unknown_variables(context: click.Context) -> None:

@@ -6,7 +6,7 @@ from typing import Any
 
 import click
 
-from opkit._cli.kopf_variables import ELECTION
+from opkit._cli.run_options.kopf_variables import ELECTION
 from opkit._core.config.settings import LeaderElectionMode
 
 

@@ -13,11 +13,11 @@ from typing import Any
 
 import click
 
-from opkit._cli.failure import Failure
+from opkit._cli.output import Failure
 from opkit._cli.supervisor.membership import current_worker
 from opkit._endpoints.server.address import Address, parse_address
 from opkit._logging import get_logger
-lazy from opkit._cli.endpoints import EndpointOptions
+lazy from opkit._cli.run_options.endpoints import EndpointOptions
 lazy from opkit._endpoints.server.listeners import Unavailable, bind, load_certificates
 lazy from opkit._endpoints.webhooks import server
 lazy from opkit._endpoints.webhooks.bundles import Service
