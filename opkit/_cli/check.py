@@ -12,7 +12,7 @@ from opkit._cli.loading import load_offline
 from opkit._cli.output import echo, report_errors, with_relative_paths
 from opkit._cli.project_options import project_value, with_project_defaults
 from opkit._core.api import namespace_patterns
-from opkit._generate.checks import name_notes, never_called
+from opkit._generate import handler_checks
 from opkit._generate.crds.crd_validation import checked_plan
 from opkit._generate.image.image import BuildContext
 from opkit._registry.loader import LoadError
@@ -60,7 +60,12 @@ def check(paths: tuple[str, ...], modules: tuple[str, ...], crds: tuple[Path, ..
             if form == "json" and not error.is_usage and not debug:
                 return _print_problems([error.problem], form)
             raise
-    notes += [*name_notes.notes(plan), *never_called.notes(plan, kinds), *_namespace_notes(plan), *_kopf_notes(plan)]
+    notes += [
+        *handler_checks.name_notes(plan),
+        *handler_checks.notes(plan, kinds),
+        *_namespace_notes(plan),
+        *_kopf_notes(plan),
+    ]
     if form == "json":
         echo(json.dumps({"plan": plan.as_dict(), "problems": [], "notes": notes}, indent=2))
     else:

@@ -14,7 +14,7 @@ from opkit._cli.writing.image import make_image, review_image
 from opkit._cli.writing.kustomize import print_manifests, write_manifests
 from opkit._generate.deployment_options.installation import Installation
 from opkit._generate.deployment_options.table import MONITORING, OPTIONS
-from opkit._generate.image import base_image
+from opkit._generate.image import python_version
 from opkit._generate.image.image import BuildContext, Image
 from opkit._generate.image.image_notes import (
     kopf_pin_notes,
@@ -94,7 +94,7 @@ def generate(
     replaces_dockerfile = force and not check and target is not None and part is Part.ALL
     replaces_dockerfile |= force and part is Part.DOCKERFILE and out != "-"
     if part in (Part.ALL, Part.HELM) and not replaces_dockerfile:
-        base_image.check(source.folder)
+        python_version.check_dockerfile(source.folder)
     if part.includes(Part.DOCKERFILE):
         write_lines(kopf_pin_notes(source, None if replaces_dockerfile else source.folder / "Dockerfile"))
         write_lines(outside_dependency_notes(source))

@@ -11,8 +11,7 @@ from opkit._cli.generate import generate
 from opkit._cli.installation_options import opkit_source_option
 from opkit._cli.output import Failure
 from opkit._generate.image.opkit_source import OpkitSource
-from opkit._generate.scaffold.files import project_files
-from opkit._generate.scaffold.names import ResourceNames
+from opkit._generate.scaffold.files import ResourceNames, project_files
 
 _NEXT = """\
 Next:

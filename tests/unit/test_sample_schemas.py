@@ -6,8 +6,7 @@ import pytest
 import yaml
 
 import opkit
-from opkit._generate.scaffold.files import project_files
-from opkit._generate.scaffold.names import ResourceNames
+from opkit._generate.scaffold.files import ResourceNames, project_files
 from opkit.testing import FakeEventInjector
 from tests.support import ROOT
 

@@ -11,9 +11,9 @@ from opkit._cli.writing.generation import Generation, WriteOptions
 from opkit._generate.crds import crd_sizes
 from opkit._generate.helm.chart import CRDS, Chart, read_crd
 from opkit._generate.image.image_notes import missing_extra_notes
-from opkit._generate.manifests import folder, network_policy, user_roles, webhook_changes, webhooks
+from opkit._generate.manifests import folder, network_policy, user_roles, webhook_notes, webhooks
 from opkit._generate.manifests.manifests import KUSTOMIZATION
-from opkit._generate.upgrades import old_installation, option_changes, retention, widened_scope
+from opkit._generate.upgrades import old_installation, option_changes, retention
 
 
 def chart_directory(out: str | None) -> Path:
@@ -31,7 +31,7 @@ def write_chart(generation: Generation, target: Path, options: WriteOptions) -> 
     manifests = generation.manifests()
     write_lines(missing_extra_notes(generation.plan, generation.source, generation.installation))
     chart = Chart(target, generation.plan, generation.installation, generation.kinds, generation.rules_of)
-    widened_scope.check_options(target, chart.previous_defaults, chart.defaults)
+    option_changes.check_scope(target, chart.previous_defaults, chart.defaults)
     if not options.check:
         _refuse(chart.users_files(edited=False), "opkit did not generate {}; move your files, or choose another --out")
     if not (options.check or options.force):
@@ -49,9 +49,9 @@ def write_chart(generation: Generation, target: Path, options: WriteOptions) -> 
     write_lines(chart.notes(map(str, manifests.undefined)))
     if CRDS not in (folder.read(target / ".helmignore") or ""):
         write_lines(crd_sizes.chart_notes(chart.files, CRDS))
-    write_lines(webhook_changes.removed_conversions(previous, generation.plan, read_crd))
+    write_lines(webhook_notes.removed_conversions(previous, generation.plan, read_crd))
     configurations = webhooks.configurations(generation.plan, chart.defaults, generation.kinds)
-    write_lines(webhook_changes.narrowed_webhooks(chart.previous_configurations(), configurations))
+    write_lines(webhook_notes.narrowed_webhooks(chart.previous_configurations(), configurations))
     compare = functools.partial(folder.breaking_crd_changes, target / CRDS, removed, parse=read_crd)
     is_broken = not options.allow_breaking and generation.report_breaking_changes(manifests.definitions, compare)
     if options.check:

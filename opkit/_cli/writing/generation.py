@@ -6,13 +6,14 @@ from collections.abc import Callable, Iterable, Sequence
 from opkit._cli.output import Failure, write_lines
 from opkit._core.api.body import Raw
 from opkit._core.config.settings import LeaderElectionMode
-from opkit._generate.checks import name_notes, never_called
+from opkit._generate import handler_checks
 from opkit._generate.crds import crd_sizes
 from opkit._generate.deployment_options.installation import Installation
 from opkit._generate.image.image import BuildContext
 from opkit._generate.kinds import Kinds
-from opkit._generate.manifests import metrics_access, webhook_notes
+from opkit._generate.manifests import webhook_notes
 from opkit._generate.manifests.manifests import Manifests, Part
+from opkit._generate.manifests.monitoring import token_notes
 from opkit._generate.rbac import escalation, kopf_needs
 from opkit._generate.rbac import observed as from_record
 from opkit._generate.rbac.rules import (
@@ -62,7 +63,7 @@ class Generation:
                 "kopf handlers can't be sharded, so this Deployment would not start; use --leader-election single, or "
                 "pass --ignore-kopf-handlers to deploy only opkit's handlers"
             )
-        write_lines(never_called.notes(self.plan, self.kinds))
+        write_lines(handler_checks.notes(self.plan, self.kinds))
         rules, recorded = self._rules(self.installation)
         if self.part.includes(Part.RBAC):
             write_lines(from_record.notes(recorded))
@@ -81,9 +82,9 @@ class Generation:
             write_lines(webhook_notes.crd_notes(self.plan, self.kinds, self.installation))
             write_lines(self.leftover_conversions())
         if self.part.includes(Part.OPERATOR):
-            write_lines(f"# {note}" for note in name_notes.notes(self.plan))
+            write_lines(f"# {note}" for note in handler_checks.name_notes(self.plan))
             write_lines(webhook_notes.notes(self.plan, self.kinds, self.installation))
-            write_lines(f"# {note}" for note in metrics_access.notes(self.installation))
+            write_lines(f"# {note}" for note in token_notes(self.installation))
         return manifests
 
     def _owner_reference_notes(self, rules: _Rules) -> Iterable[str]:

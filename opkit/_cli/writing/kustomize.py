@@ -15,7 +15,7 @@ from opkit._generate.helm.chart import is_generated
 from opkit._generate.image.image import Image
 from opkit._generate.image.image_notes import missing_extra_notes
 from opkit._generate.image.opkit_source import OpkitSource
-from opkit._generate.manifests import folder, network_policy, replica_notes, user_roles, webhook_changes
+from opkit._generate.manifests import folder, network_policy, user_roles, webhook_notes
 from opkit._generate.manifests.manifests import (
     DEFINITIONS,
     DISRUPTION_BUDGET,
@@ -26,7 +26,8 @@ from opkit._generate.manifests.manifests import (
     file_of,
 )
 from opkit._generate.manifests.serialization import as_json, as_yaml
-from opkit._generate.upgrades import access_changes, old_installation, option_changes, retention, widened_scope
+from opkit._generate.manifests.workload import missing_budget_notes
+from opkit._generate.upgrades import old_installation, option_changes, retention
 
 
 def print_manifests(generation: Generation, form: str) -> None:
@@ -37,7 +38,7 @@ def print_manifests(generation: Generation, form: str) -> None:
         write_lines(missing_extra_notes(generation.plan, generation.source, generation.installation))
     if part.includes(Part.OPERATOR):
         # As comments, because a script may mix this stream with the manifests.
-        write_lines(f"# {note}" for note in replica_notes.without_budget(generation.installation))
+        write_lines(f"# {note}" for note in missing_budget_notes(generation.installation))
     if part.includes(Part.CRD):
         write_lines(f"# {note}" for note in crd_sizes.server_side_notes(manifests.definitions, "-f -"))
     write_lines(f"# {note}" for note in _access_notes(generation))
@@ -57,9 +58,9 @@ def write_manifests(generation: Generation, target: Path, options: WriteOptions,
     manifests = generation.manifests()
     part, installation = generation.part, generation.installation
     if part.includes(Part.OPERATOR, Part.RBAC):
-        widened_scope.check_options(target, option_changes.read_installation(target, installation), installation)
+        option_changes.check_scope(target, option_changes.read_installation(target, installation), installation)
     if part.includes(Part.RBAC):
-        widened_scope.check_roles(target / RBAC, installation, generation.rules_of)
+        option_changes.check_role_scope(target / RBAC, installation, generation.rules_of)
     write_lines(_webhook_changes(generation, manifests, target))
     undefined = [str(kind) for kind in manifests.undefined]
     included = retention.included_in(target, undefined)
@@ -85,7 +86,7 @@ def write_manifests(generation: Generation, target: Path, options: WriteOptions,
     if part.includes(Part.OPERATOR, Part.RBAC):
         write_lines(old_installation.kustomize_notes(target, generation.installation, manifests))
     write_lines(_access_notes(generation))
-    write_lines(access_changes.notes(target, files, stale, generation.installation))
+    write_lines(option_changes.access_notes(target, files, stale, generation.installation))
     write_lines(folder.write(target, files, stale), err=False)
     changed_crds = [crd for crd in manifests.definitions if file_of(crd) in changed]
     source = f"-k {target}" if included.crds else f"-f {target / DEFINITIONS}"
@@ -107,11 +108,11 @@ def _webhook_changes(generation: Generation, manifests: Manifests, target: Path)
     """Yield the notes on how the webhooks have changed since the manifests in `target`."""
     if generation.part.includes(Part.CRD, Part.OPERATOR):
         reported = generation.leftover_conversions()
-        removed = webhook_changes.removed_conversions(folder.generated_crds(target), generation.plan)
+        removed = webhook_notes.removed_conversions(folder.generated_crds(target), generation.plan)
         yield from (note for note in removed if note not in reported)
     if generation.part.includes(Part.OPERATOR):
-        previous = webhook_changes.read_configurations(target)
-        yield from webhook_changes.narrowed_webhooks(previous, manifests.configurations)
+        previous = webhook_notes.read_configurations(target)
+        yield from webhook_notes.narrowed_webhooks(previous, manifests.configurations)
 
 
 def _report_breaking_changes(generation: Generation, manifests: Manifests, target: Path) -> bool:
@@ -127,7 +128,7 @@ def _deployment_notes(
     installation = generation.installation
     had_budget = DISRUPTION_BUDGET in (folder.read(target / KUSTOMIZATION) or "")
     if DISRUPTION_BUDGET in changed or (had_budget and KUSTOMIZATION in changed):
-        yield from replica_notes.without_budget(installation, target / DISRUPTION_BUDGET)
+        yield from missing_budget_notes(installation, target / DISRUPTION_BUDGET)
     yield from folder.removed_configurations(target, files, generation.part)
     previous = option_changes.read_installation(target, installation)
     if previous is not None and generation.part.includes(Part.OPERATOR, Part.RBAC):

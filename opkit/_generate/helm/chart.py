@@ -23,7 +23,7 @@ from opkit._generate.kinds import Kinds
 from opkit._generate.manifests import folder, user_roles
 from opkit._generate.manifests.manifests import DEFINITIONS, DISRUPTION_BUDGET, NETWORK_POLICY, USER_ROLES, WEBHOOKS
 from opkit._generate.manifests.serialization import as_yaml
-from opkit._generate.manifests.webhook_changes import MALFORMED
+from opkit._generate.manifests.webhook_notes import MALFORMED
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.webhook_namespaces import NAMESPACE_LABEL, installed_in
 from opkit.errors import OpkitError

@@ -26,7 +26,7 @@ from opkit._generate.manifests.manifests import (
     Manifests,
     Part,
 )
-from opkit._generate.manifests.metrics_access import reader_role
+from opkit._generate.manifests.monitoring import reader_role
 from opkit._generate.manifests.roles import account, policy_rules, roles
 from opkit._generate.rbac.rules import RoleScope, Rule
 from opkit._registry.plan.plan import Plan

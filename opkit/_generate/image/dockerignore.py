@@ -1,11 +1,14 @@
 """Generate the .dockerignore that keeps credentials out of an image, and report those that a project's lets in."""
 
+import base64
+import contextlib
+import enum
 import os
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
 from opkit._files import reader
-from opkit._generate.image.credentials import Content, classify
 from opkit._generate.image.ignore_rules import NAME, IgnoreRules, ignore_file, pattern_for
 from opkit._generate.image.requirements import read_optional
 from opkit._registry.plan.printing import short_path
@@ -66,6 +69,22 @@ _KEEP = "# To keep an omitted file in the image, add !PATH below.\n"
 _TEMPLATE = _CREDENTIAL_NAMES + _LOCAL_FILES + _KEEP
 
 _BY_NAME = IgnoreRules(_CREDENTIAL_NAMES)
+
+
+_MAX_BYTES = 2**20
+
+# An operator or its build fails without these, and they may quote a key as an example.
+_SOURCE_SUFFIXES = (".py", ".pyi", ".md", ".rst")
+
+# The line break may be escaped, as in a cloud provider's JSON file.
+_PRIVATE_KEY = re.compile(r"-----BEGIN [A-Z0-9 ]*PRIVATE KEY( BLOCK)?-----(\s|\\[rn])+[\w+/]|^PuTTY-User-Key-File-")
+# The start of a PEM file in base64, as in a Secret.
+_ENCODED_PEM = re.compile(r"LS0tLS1CRUdJTi[A-Za-z0-9+/]{50}")
+_PUBLIC_PEM = re.compile(r"-----BEGIN (CERTIFICATE|[A-Z ]*PUBLIC KEY(?: BLOCK)?)-----[^-]*-----END \1-----")
+
+_CLUSTERS = re.compile(r"""\bclusters["']?\s*:|\bkind["']?\s*:\s*["']?Config\b""")
+_PLACEHOLDER = re.compile(r"""(server|token|-data|password)["']?: *["']?(https://)?[{$%<]""")
+_LITERAL_CREDENTIAL = re.compile(r"""(token|key-data|password|secret)["']?: *["']?[\w|>]""")
 
 
 def previous_text(context: Path, subdirectory: str, target: Path) -> str:
@@ -207,9 +226,9 @@ def _is_omitted_by_name(path: str) -> bool:
 def _is_credential(context: Path, path: str) -> bool:
     """Return whether a file's content shows a credential or, if it shows nothing, its name suggests one."""
     file = context / path
-    content = classify(file)
-    if content is not Content.UNKNOWN:
-        return content is Content.CREDENTIAL
+    content = _classify(file)
+    if content is not _Content.UNKNOWN:
+        return content is _Content.CREDENTIAL
     # The name of a package says nothing about its data files.
     packages = (parent for parent in Path(path).parents if os.path.isfile(context / parent / "__init__.py"))
     return _BY_NAME.excludes(Path(path).relative_to(next(packages, "")).as_posix())
@@ -227,3 +246,44 @@ def _files(context: Path, rules: IgnoreRules) -> Iterator[str]:
         subdirectories.sort()
         paths = ((parent / name).as_posix() for name in sorted(names))
         yield from (path for path in paths if not rules.excludes(path))
+
+
+class _Content(enum.Enum):
+    """Describe what a file's content shows."""
+
+    CREDENTIAL = enum.auto()
+    HARMLESS = enum.auto()
+    UNKNOWN = enum.auto()
+
+
+def _classify(file: Path) -> _Content:
+    """Return what a file contains. A large, binary or unreadable file is unknown."""
+    if file.suffix in _SOURCE_SUFFIXES:
+        return _Content.HARMLESS
+    with contextlib.suppress(OSError, reader.FileError):
+        # An image gets a symbolic link, and not its target.
+        if file.is_file() and not file.is_symlink() and file.stat().st_size <= _MAX_BYTES:
+            return _classify_text_file(file)
+    return _Content.UNKNOWN
+
+
+def _classify_text_file(file: Path) -> _Content:
+    text = reader.read_text(file)
+    decoded = [base64.b64decode(start).decode("latin-1") for start in _ENCODED_PEM.findall(text)]
+    if any(map(_PRIVATE_KEY.search, (text, *decoded))):
+        return _Content.CREDENTIAL
+    if _CLUSTERS.search(text):
+        if _PLACEHOLDER.search(text) and not _LITERAL_CREDENTIAL.search(text):
+            return _Content.HARMLESS
+        if any(map(_is_kubeconfig, reader.read_documents(file, allow_duplicate_keys=True))):
+            return _Content.CREDENTIAL
+    rest, blocks = _PUBLIC_PEM.subn("", text)
+    return _Content.HARMLESS if blocks and not rest.strip() else _Content.UNKNOWN
+
+
+def _is_kubeconfig(document: object) -> bool:
+    if not isinstance(document, dict):
+        return False
+    is_declared = document.get("kind") == "Config" and document.get("apiVersion", "v1") == "v1"
+    sections = document.keys() & {"clusters", "contexts", "users"}
+    return bool(sections) if is_declared else len(sections) == 3

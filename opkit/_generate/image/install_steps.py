@@ -6,7 +6,6 @@ import posixpath
 import re
 from collections.abc import Callable, Iterator, Sequence
 
-from opkit._generate.image.lock_files import conflicts
 from opkit._generate.image.opkit_source import OpkitSource
 from opkit._generate.image.project_layout import Layout, Project
 from opkit._generate.image.requirements import (
@@ -14,6 +13,7 @@ from opkit._generate.image.requirements import (
     PROJECT,
     REQUIREMENTS,
     UV_LOCK,
+    conflicts,
     has_hashes,
     has_static_dependencies,
     needed_paths,

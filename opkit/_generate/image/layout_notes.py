@@ -2,17 +2,17 @@
 
 from collections.abc import Iterator
 
-from opkit._generate.image import git_version
 from opkit._generate.image.install_steps import Contents
-from opkit._generate.image.lock_files import conflicts, opkit_requirements
 from opkit._generate.image.opkit_source import OpkitSource
-from opkit._generate.image.project_layout import Layout, Project
+from opkit._generate.image.project_layout import Layout, Project, unsupported_version_plugins
 from opkit._generate.image.requirements import (
     POETRY_LOCK,
     PROJECT,
     REQUIREMENTS,
     UV_LOCK,
+    conflicts,
     name_in,
+    opkit_requirements,
     toml_error,
 )
 from opkit._registry.plan.printing import short_path
@@ -105,7 +105,7 @@ def _version_notes(project: Project, dockerfile: str) -> Iterator[str]:
                 f"the image build has no git history, so the project gets the version {default}; to set it, build with "
                 f"--build-arg {variable}=VERSION"
             )
-    for plugin in git_version.unsupported_plugins(project.folder) if project.installs_itself else ():
+    for plugin in unsupported_version_plugins(project.folder) if project.installs_itself else ():
         yield (
             f"{plugin} takes the project's version from git, which the image build does not have; configure its "
             f"default version, or set a static one in {PROJECT}"

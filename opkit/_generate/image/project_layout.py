@@ -7,9 +7,7 @@ import re
 from pathlib import Path
 from typing import Any
 
-from opkit._generate.image import git_version
 from opkit._generate.image.ignore_rules import IgnoreRules
-from opkit._generate.image.lock_files import LockedPackage, locked_packages
 from opkit._generate.image.opkit_source import VENDOR
 from opkit._generate.image.requirements import (
     POETRY_LOCK,
@@ -17,8 +15,10 @@ from opkit._generate.image.requirements import (
     REQUIREMENTS,
     SETUP,
     UV_LOCK,
+    LockedPackage,
     dependency_file,
     from_poetry,
+    locked_packages,
     name_in,
     read_optional,
     read_toml,
@@ -44,6 +44,23 @@ _UV_SOURCE = re.compile(
     rf'\{{ (?:git = |url = |registry = "{_REMOTE}|path = "{_WHEEL_INSIDE})',
     re.MULTILINE,
 )
+
+
+# Build plugins that read git, which an image build lacks, each with the variable from which it accepts a version.
+_VERSION_VARIABLES = {
+    "flit-scm": "SETUPTOOLS_SCM_PRETEND_VERSION",
+    "hatch-vcs": "SETUPTOOLS_SCM_PRETEND_VERSION",
+    "pbr": "PBR_VERSION",
+    "pdm-backend": "PDM_BUILD_SCM_VERSION",
+    "poetry-dynamic-versioning": "POETRY_DYNAMIC_VERSIONING_BYPASS",
+    "setuptools-scm": "SETUPTOOLS_SCM_PRETEND_VERSION",
+    "uv-dynamic-versioning": "UV_DYNAMIC_VERSIONING_BYPASS",
+}
+
+_WITHOUT_VARIABLE = {"dunamai", "setuptools-git-versioning", "versioneer", "versioningit"}
+
+# The tables of [tool] that can have a fallback version.
+_FALLBACKS = ("setuptools_scm", "hatch.version", "hatch.version.raw-options", "pdm.version", "uv-dynamic-versioning")
 
 
 class Layout(enum.Enum):
@@ -201,7 +218,7 @@ class Project:
         paths = [package.location for package in self.locked if package.is_local and self.can_read(package)]
         variables: dict[str, str] = {}
         for path in (*paths, "."):
-            variables |= git_version.variables(self.folder / path)
+            variables |= _version_variables(self.folder / path)
         return variables
 
     def can_read(self, package: LockedPackage) -> bool:
@@ -213,3 +230,34 @@ class Project:
             return False
         # The generated .dockerignore, which may not exist yet, omits hidden directories.
         return not path.startswith(".") and not IgnoreRules.of(self.folder).excludes(path)
+
+
+def _version_variables(package: Path) -> dict[str, str]:
+    """Return the variables that give a package its version in place of git, with their defaults."""
+    return {
+        _VERSION_VARIABLES[plugin]: _fallback_version(package)
+        for plugin in sorted(_version_plugins(package) & _VERSION_VARIABLES.keys())
+    }
+
+
+def unsupported_version_plugins(package: Path) -> list[str]:
+    """Return a package's plugins that read git, and have no such variable."""
+    return sorted(_version_plugins(package) & _WITHOUT_VARIABLE)
+
+
+def _version_plugins(package: Path) -> set[str]:
+    document = read_toml(package / PROJECT)
+    plugins = {name_in(str(requirement)) for requirement in table_at(document, "build-system").get("requires", ())}
+    if table_at(document, "tool.pdm.version").get("source") != "scm":
+        plugins.discard("pdm-backend")
+    if "use_scm_version" in read_optional(package / "setup.py"):
+        plugins.add("setuptools-scm")
+    return plugins
+
+
+def _fallback_version(package: Path) -> str:
+    document = read_toml(package / PROJECT)
+    tables = [table_at(document, f"tool.{name}") for name in _FALLBACKS]
+    versions = [table_at(document, "project").get("version")]
+    versions += [table.get(key) for table in tables for key in ("fallback_version", "fallback-version")]
+    return next((str(version) for version in versions if re.fullmatch(r"\d[\w.+!-]*", str(version))), "0.0.0")

@@ -11,8 +11,8 @@ from opkit._generate.crds import crd_sizes
 from opkit._generate.deployment_options import table
 from opkit._generate.deployment_options.installation import Installation
 from opkit._generate.kinds import Kinds, RbacKind
-from opkit._generate.manifests import metrics_access, network_policy, user_roles, webhooks
-from opkit._generate.manifests.monitoring import monitoring
+from opkit._generate.manifests import network_policy, user_roles, webhooks
+from opkit._generate.manifests.monitoring import monitoring, reader_role
 from opkit._generate.manifests.roles import account, roles
 from opkit._generate.manifests.serialization import as_yaml
 from opkit._generate.manifests.workload import deployment, disruption_budget, lease, namespace
@@ -106,7 +106,7 @@ class Manifests:
         if part.includes(Part.RBAC):
             found[RBAC] = [account(installation), *roles(installation, self._rules)]
             if installation.reviews_metrics_tokens:
-                found[RBAC].append(metrics_access.reader_role(installation))
+                found[RBAC].append(reader_role(installation))
             if self.user_roles:
                 found[USER_ROLES] = self.user_roles
         if part is Part.MONITORING or (part is Part.ALL and monitored):

@@ -1,5 +1,5 @@
 """
-Generate the Service, ServiceMonitor and PrometheusRule for the Prometheus Operator.
+Generate the Service, ServiceMonitor and PrometheusRule for the Prometheus Operator, and its access to the metrics.
 
 The alert rules come from `alerts.yaml`, and are restricted to the operator's own namespace and job.
 """
@@ -14,7 +14,7 @@ import yaml
 
 from opkit._core.api.body import Raw
 from opkit._generate.deployment_options.installation import Installation
-from opkit._generate.manifests.metrics_access import reader_account
+from opkit._generate.manifests.roles import RBAC_API, binding
 from opkit._generate.manifests.workload import METRICS_PORT
 
 _API = "monitoring.coreos.com/v1"
@@ -26,7 +26,7 @@ _METRIC = re.compile(r"\b((?:opkit|controller_runtime|workqueue|leader_election)
 def monitoring(installation: Installation) -> Iterator[Raw]:
     """Yield the Service, the ServiceMonitor with its credentials, and the PrometheusRule."""
     if installation.reviews_metrics_tokens:
-        yield from reader_account(installation)
+        yield from _reader_account(installation)
     metadata = installation.metadata(installation.namespace)
     service = {**metadata, "name": installation.metrics_service}
     # On Kubernetes 1.20, server-side apply needs the protocol.
@@ -80,3 +80,43 @@ def alerts(installation: Installation) -> list[Raw]:
 def _groups() -> list[Raw]:
     text = importlib.resources.files("opkit._generate.manifests").joinpath("alerts.yaml").read_text(encoding="utf-8")
     return list(yaml.safe_load(text)["groups"])
+
+
+def reader_role(installation: Installation) -> Raw:
+    """Return the ClusterRole that allows reading the metrics. A Role can't grant a non-resource URL."""
+    metadata = {**installation.metadata(None), "name": f"{installation.role_name}:metrics-reader"}
+    rule = {"nonResourceURLs": ["/metrics"], "verbs": ["get"]}
+    return {"apiVersion": RBAC_API, "kind": "ClusterRole", "metadata": metadata, "rules": [rule]}
+
+
+def _reader_account(installation: Installation) -> Iterator[Raw]:
+    """
+    Yield a ServiceAccount with only the reader role, its binding, and the Secret into which Kubernetes puts its token.
+
+    Prometheus's own token has more permissions, and needs `bearerTokenFile`, which is deprecated and often forbidden.
+    """
+    name = installation.metrics_token_secret
+    metadata = {**installation.metadata(installation.namespace), "name": name}
+    yield {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": metadata}
+    yield binding(reader_role(installation), name, installation.namespace)
+    yield {
+        "apiVersion": "v1",
+        "kind": "Secret",
+        "metadata": {**metadata, "annotations": {"kubernetes.io/service-account.name": name}},
+        "type": "kubernetes.io/service-account-token",
+    }
+
+
+def token_notes(installation: Installation) -> Iterator[str]:
+    """Yield a line for each thing that `--metrics-token` needs from the user, or leaves unprotected."""
+    if not installation.metrics_token:
+        return
+    if installation.metrics_tls is None:
+        yield "Prometheus can't verify the metrics' self-signed certificate; to use your own, add --metrics-tls"
+    if installation.metrics_token_file:
+        yield (
+            f"the pods start once you have created the Secret {installation.metrics_token_secret} with the key "
+            "`token`; with Helm, that name starts with the Deployment's"
+        )
+    elif installation.listed_namespaces:
+        yield "--metrics-token kubernetes needs ClusterRoles; if you can't create them, use --metrics-token FILE"

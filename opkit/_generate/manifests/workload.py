@@ -6,6 +6,7 @@ The pods meet the `restricted` Pod Security level.
 
 import re
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 from opkit._core.api.body import Raw
@@ -80,6 +81,16 @@ def disruption_budget(installation: Installation) -> Raw | None:
             "selector": {"matchLabels": installation.selector},
         },
     }
+
+
+def missing_budget_notes(installation: Installation, file: Path | None = None) -> Iterator[str]:
+    """Yield a line if the PodDisruptionBudget is left out by default. `file` has it, if it was written."""
+    if installation.replicas > 1 and installation.disruption_budget is None:
+        separately = f"run `kubectl apply -f {file}`, or " if file else ""
+        yield (
+            "without a PodDisruptionBudget, a node drain can evict all replicas at once; on Kubernetes 1.27 or newer, "
+            f"{separately}include it with --disruption-budget; otherwise pass --no-disruption-budget"
+        )
 
 
 def deployment(installation: Installation) -> Raw:

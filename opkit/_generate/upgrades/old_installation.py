@@ -12,7 +12,7 @@ from opkit._generate.deployment_options.installation import Installation
 from opkit._generate.helm.chart import is_generated
 from opkit._generate.manifests import manifests as files
 from opkit._generate.manifests.manifests import Manifests, Part
-from opkit._generate.manifests.webhook_changes import MALFORMED
+from opkit._generate.manifests.webhook_notes import MALFORMED
 from opkit._generate.upgrades.retention import previous_text
 
 # Webhooks block writes without their Pods, and Pods need their roles to stop. A cluster may lack the last kinds.

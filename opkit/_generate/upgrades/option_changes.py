@@ -2,20 +2,41 @@
 
 import contextlib
 import dataclasses
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
+from typing import Any
 
+from opkit._core.api.body import Raw
 from opkit._core.config.settings import LeaderElectionMode
 from opkit._files import reader
+from opkit._generate.deployment_options import table
 from opkit._generate.deployment_options.installation import Installation
 from opkit._generate.deployment_options.record import Option
-from opkit._generate.deployment_options.table import OPTIONS, USER_ROLES, WATCH_NAMESPACE
-from opkit._generate.manifests import user_roles
-from opkit._generate.manifests.manifests import OPERATOR
-from opkit._generate.manifests.webhook_changes import MALFORMED
+from opkit._generate.deployment_options.table import ALL_NAMESPACES, OPTIONS, WATCH_NAMESPACE
+from opkit._generate.helm.templates import RulesOf
+from opkit._generate.manifests import folder, network_policy, user_roles
+from opkit._generate.manifests.manifests import (
+    KUSTOMIZATION,
+    MARK,
+    MONITORING,
+    NAMESPACE,
+    NETWORK_POLICY,
+    OPERATOR,
+    RBAC,
+    USER_ROLES,
+)
+from opkit._generate.manifests.roles import policy_rules
+from opkit._generate.manifests.user_roles import AGGREGATE_TO
+from opkit._generate.manifests.webhook_notes import MALFORMED
+from opkit._generate.manifests.workload import POD_SECURITY_LABEL
+from opkit.errors import OpkitError
 
 # The spellings of options in a Deployment that has `--page` for `--ui`. `LeaderElectionMode` reads its mode `scoped`.
 _PAGE_FORMAT = {WATCH_NAMESPACE: "--namespace"}
+
+
+_Grant = tuple[str, str, str]
+"""An API group, a resource and a verb."""
 
 
 def read_installation(folder: Path, current: Installation) -> Installation | None:
@@ -61,7 +82,9 @@ def dropped(before: Installation, after: Installation) -> Iterator[str]:
 
 
 def _is_on(installation: Installation, option: Option) -> bool:
-    return user_roles.are_generated(installation) if option is USER_ROLES else bool(installation.value(option))
+    if option is table.USER_ROLES:
+        return user_roles.are_generated(installation)
+    return bool(installation.value(option))
 
 
 def changed_election(before: Installation, after: Installation) -> Iterator[str]:
@@ -78,3 +101,132 @@ def changed_election(before: Installation, after: Installation) -> Iterator[str]
 
 def _election(installation: Installation) -> tuple[LeaderElectionMode, str, str]:
     return installation.election, installation.lease or installation.name, installation.effective_lease_namespace
+
+
+# An operator must not get all namespaces only because a regeneration omits `--watch-namespace`.
+def check_scope(target: Path, before: Installation | None, after: Installation) -> None:
+    """Raise `OpkitError` if the installation that was generated in `target` watches only some namespaces."""
+    if before is not None and before.served and "*" not in before.served and not _has_explicit_scope(after):
+        raise _refusal(f"{target} was generated with --watch-namespace {','.join(before.served)}")
+
+
+def check_role_scope(file: Path, installation: Installation, rules_of: RulesOf) -> None:
+    """Raise `OpkitError` if a file has Roles that would become a ClusterRole. It may have no Deployment beside it."""
+    if _has_explicit_scope(installation) or (text := folder.read(file)) is None:
+        return
+    try:
+        objects = list(filter(None, reader.parse_documents(text, file)))
+        in_roles = _grants(rule for one in objects if one["kind"] == "Role" for rule in one["rules"])
+        cluster_wide = _grants(rule for one in objects if one["kind"] == "ClusterRole" for rule in one["rules"])
+    except MALFORMED as error:
+        if text.startswith(MARK):
+            raise _refusal(f"{file} is damaged, so its namespaces are unknown") from error
+        return  # only --force replaces someone else's file
+    # Each scope has both kinds of roles, as for Leases and for Nodes. So compare only the rules that depend on it.
+    limited = installation.with_options({WATCH_NAMESPACE: (installation.namespace,)})
+    wide, narrow = (_grants(policy_rules(rules_of(one).get(None, ()))) for one in (installation, limited))
+    if (scoped := wide - narrow) & in_roles and not scoped & cluster_wide:
+        raise _refusal(f"{file} has Roles for some namespaces")
+
+
+def _has_explicit_scope(installation: Installation) -> bool:
+    return bool(installation.served or installation.value(ALL_NAMESPACES))
+
+
+def _grants(rules: Iterable[Raw]) -> set[_Grant]:
+    return {
+        (group, resource, verb)
+        for rule in rules
+        for group in rule.get("apiGroups", ())
+        for resource in rule.get("resources", ())
+        for verb in rule["verbs"]
+    }
+
+
+def _refusal(cause: str) -> OpkitError:
+    return OpkitError(
+        f"no files were written, because {cause}, and the operator would now get a ClusterRole for all namespaces; "
+        "repeat the earlier --watch-namespace, or pass --all-namespaces. [tool.opkit] in pyproject.toml can keep either"
+    )
+
+
+def access_notes(
+    target: Path, files: Mapping[str, str], stale: list[Path], installation: Installation
+) -> Iterator[str]:
+    """Yield the notes on dropped options, on objects that stay in the cluster, and on files to apply separately."""
+    listed_before = folder.read(target / KUSTOMIZATION) or ""
+    listed = files.get(KUSTOMIZATION, listed_before)
+    for name in (USER_ROLES, NETWORK_POLICY):
+        if name not in files and target / name not in stale:
+            continue
+        text = folder.read(target / name) or ""
+        if name in files and listed and name not in listed and (files[name] != text or name in listed_before):
+            yield f"{KUSTOMIZATION} does not list {name}, so apply it separately: kubectl apply -f {target / name}"
+        if not text.startswith(MARK):
+            continue
+        with contextlib.suppress(*MALFORMED):
+            previous = _objects(text, name)
+            yield from dropped(installation.with_options(_options_of(previous)), installation)
+            yield from _removed_objects(name, previous, files)
+    yield from _removed_roles(folder.read(target / RBAC) or "", files, installation)
+    text = folder.read(target / MONITORING) or ""
+    if MONITORING in files and ":metrics-reader" in text and not installation.reviews_metrics_tokens:
+        with contextlib.suppress(*MALFORMED):
+            yield from _removed_objects(MONITORING, _objects(text, MONITORING), files)
+    yield from _removed_pod_security(folder.read(target / NAMESPACE) or "", files.get(NAMESPACE, ""))
+
+
+def _removed_roles(old_text: str, files: Mapping[str, str], installation: Installation) -> Iterator[str]:
+    """Yield a line for each role and binding that the operator has lost, as when it watches fewer namespaces."""
+    if RBAC not in files or not old_text.startswith(MARK):
+        return
+    with contextlib.suppress(*MALFORMED):
+        previous = _objects(old_text, RBAC)
+        account = f"serviceaccount {installation.account_name} -n {installation.namespace}"
+        has_moved = account not in map(_for_kubectl, previous)  # that has its own note
+        if not has_moved and (deletions := list(_removed_objects(RBAC, previous, files))):
+            yield "before the following deletions, roll out a Deployment that was generated with the same options"
+            yield from deletions
+
+
+def _removed_pod_security(old_text: str, new_text: str) -> Iterator[str]:
+    with contextlib.suppress(*MALFORMED):
+        old = _objects(old_text, NAMESPACE)[0]["metadata"]
+        new = _objects(new_text, NAMESPACE)[0]["metadata"]
+        if old["name"] == new["name"] and POD_SECURITY_LABEL not in new.get("labels", {}):
+            yield (
+                f"{NAMESPACE} no longer has a Pod Security level, because other pods may share the namespace; to keep "
+                f"it, apply the file, and run: kubectl label namespace {new['name']} "
+                f"{POD_SECURITY_LABEL}={old['labels'][POD_SECURITY_LABEL]}"
+            )
+
+
+def _removed_objects(name: str, previous: list[Raw], files: Mapping[str, str]) -> Iterator[str]:
+    kept = set(map(_for_kubectl, _objects(files.get(name, ""), name)))
+    for gone in sorted(set(map(_for_kubectl, previous)) - kept):
+        yield f"an object has left {name}, but stays in effect until you run: kubectl delete {gone}"
+
+
+def _objects(text: str, name: str) -> list[Raw]:
+    return list(filter(None, reader.parse_documents(text, name)))
+
+
+def _options_of(objects: Iterable[Raw]) -> dict[Option, Any]:
+    """Return the options that generate these objects."""
+    values: dict[Option, Any] = {}
+    for manifest in objects:
+        if manifest["kind"] == "NetworkPolicy":
+            values[table.NETWORK_POLICY] = True
+            rules = network_policy.configurable_rules(manifest)
+            values |= {option: network_policy.sources_of(rule) for option, rule in rules}
+        else:
+            values[table.USER_ROLES] = "auto"
+            if any(label.startswith(AGGREGATE_TO) for label in manifest["metadata"]["labels"]):
+                values[table.AGGREGATE_ROLES] = True
+    return values
+
+
+def _for_kubectl(manifest: Raw) -> str:
+    metadata = manifest["metadata"]
+    place = f" -n {metadata['namespace']}" if "namespace" in metadata else ""
+    return f"{manifest['kind'].lower()} {metadata['name']}{place}"

@@ -7,8 +7,7 @@ from pathlib import Path
 import pytest
 
 import opkit._generate.scaffold
-from opkit._generate.scaffold.files import project_files
-from opkit._generate.scaffold.names import ResourceNames
+from opkit._generate.scaffold.files import ResourceNames, project_files
 from tests.support import ROOT
 
 FOLDER = Path(opkit._generate.scaffold.__file__).parent

@@ -2,7 +2,7 @@
 
 import pytest
 
-from opkit._generate.scaffold.names import ResourceNames
+from opkit._generate.scaffold.files import ResourceNames
 
 
 @pytest.mark.parametrize(

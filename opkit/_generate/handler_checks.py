@@ -1,5 +1,5 @@
 """
-Find the declarations that can never take effect, for `opkit check` and `opkit generate`.
+Find the declarations that would not work as they are written, for `opkit check` and `opkit generate`.
 
 These are warnings, because the rest of the operator works. A resource that may exist in some cluster is not reported.
 """
@@ -9,13 +9,24 @@ from collections.abc import Iterator
 
 from opkit._core.api.body import Raw
 from opkit._core.api.resource import ResourceSelector
+from opkit._files.crd_files import is_v1
 from opkit._generate import builtin_api
-from opkit._generate.checks import external_notes, health_notes
 from opkit._generate.kinds import Kinds, RbacKind
-from opkit._registry.plan.parts import AdmissionWebhook, ConversionWebhook, Handler, KopfHandler
+from opkit._registry.declarations.external_calls import external_calls
+from opkit._registry.plan.external_fields import UNKNOWN_FIELD, declared_fields, unclear_handlers
+from opkit._registry.plan.missing_names import may_name_operator, missing_names
+from opkit._registry.plan.parts import (
+    AdmissionWebhook,
+    ControllerPlan,
+    ConversionWebhook,
+    Handler,
+    KopfHandler,
+    ResourcePlan,
+)
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.printing import short_path
 from opkit._registry.plan.webhook_namespaces import is_satisfiable
+lazy from opkit._crd.health_checks import version_gaps
 
 _NEVER = "is never called"
 
@@ -25,13 +36,19 @@ def notes(plan: Plan, kinds: Kinds) -> Iterator[str]:
     for handler, effect, resource in _watches(plan):
         if reason := _why_missing(resource, kinds) or _why_unwatchable(resource, kinds):
             yield _note(handler, f"{handler.name}() {effect}: {reason}")
-    for handler, problem in (*external_notes.problems(plan, kinds), *health_notes.problems(plan, kinds)):
+    for handler, problem in (*_external_problems(plan, kinds), *_health_problems(plan, kinds)):
         yield _note(handler, f"{handler.name}() {problem}")
     for webhook in plan.webhooks:
         yield from (_note(webhook.handler, f"{webhook.name} {one}") for one in _webhook_problems(webhook, kinds))
     for conversion in plan.conversions:
         for handler, reason in _unused_converters(conversion, kinds):
             yield _note(handler, f"{handler.name}() {_NEVER}: {reason}")
+
+
+def name_notes(plan: Plan) -> Iterator[str]:
+    """Yield a line for each missing name. It is no error, because tests and the embedded API server need no names."""
+    for line in missing_names(plan, has_operator_name=may_name_operator(plan)):
+        yield f"{line}. Until then, the operator does not start on a real cluster"
 
 
 def _note(handler: Handler | KopfHandler, text: str) -> str:
@@ -198,3 +215,77 @@ def _unused_converters(conversion: ConversionWebhook, kinds: Kinds) -> Iterator[
     for one in conversion.converters:
         if one not in used and (unknown := [name for name in (one.source, one.target) if name not in versions]):
             yield one.handler, f"{_crd(kind)} has no version {unknown[0]}; add the version, or remove the function"
+
+
+def _external_problems(plan: Plan, kinds: Kinds) -> Iterator[tuple[Handler, str]]:
+    """Yield each handler whose use of `external` would fail or leak, with the cause and the fix."""
+    for resource in plan.resources:
+        yield from ((handler, UNKNOWN_FIELD) for handler in unclear_handlers(resource))
+        for handler in resource.external_handlers:
+            calls = external_calls(handler.function)
+            fields = [*declared_fields(resource), *(field for _, field in calls if field is not None)]
+            kind = kinds.get(resource.resource)
+            is_used = calls or fields or handler.object_argument != "external"
+            if is_used and kind is not None and kind.definition is not None:
+                yield from ((handler, one) for one in _schema_problems(resource, kind, fields))
+            if not resource.finalizers and any(method == "create_once" for method, _ in calls):
+                fix = "add an @opkit.finalizer that calls external.lookup()"
+                yield handler, f"creates an external resource that outlives its object; unless that is intended, {fix}"
+
+
+def _schema_problems(resource: ResourcePlan, kind: RbacKind, fields: list[str]) -> Iterator[str]:
+    if not kind.has_status:
+        yield f"can't use external: the CRD {kind} has no status subresource; add one, or declare a status in its class"
+        return
+    assert kind.definition is not None
+    wanted = resource.resource.version or next(iter(kind.versions), None)
+    for version in kind.definition["spec"].get("versions") or ():
+        if isinstance(version, dict) and version.get("name") == wanted:
+            root = (version.get("schema") or {}).get("openAPIV3Schema") or {}
+            for field in dict.fromkeys(fields) if root else ():
+                if not _keeps(root, ["status", field]):
+                    yield f"can't store status.{field}, which the CRD {kind} would drop; add that field to the status"
+
+
+def _keeps(schema: Raw, path: list[str]) -> bool:
+    """Return whether the API server would store the field at a path."""
+    if not path:
+        return True
+    if (inner := (schema.get("properties") or {}).get(path[0])) is not None:
+        return _keeps(inner, path[1:])
+    return bool(schema.get("x-kubernetes-preserve-unknown-fields")) or "additionalProperties" in schema
+
+
+def _health_problems(plan: Plan, kinds: Kinds) -> Iterator[tuple[Handler, str]]:
+    """Yield each handler whose `health=True` would not work as expected, with the cause and the fix."""
+    for resource in plan.resources:
+        controllers = [controller for controller in resource.controllers if controller.health]
+        for controller in controllers:
+            texts = list(_handler_problems(controller))
+            if controller is controllers[0]:
+                texts += _crd_problems(resource.resource, kinds)
+            yield from ((controller.reconcile, f"has health=True, but {text}") for text in texts)
+
+
+def _handler_problems(controller: ControllerPlan) -> Iterator[str]:
+    handler = controller.reconcile
+    if not handler.takes_all and "conditions" not in handler.arguments:
+        yield 'can\'t set Ready, so no object becomes healthy; take `conditions`, and call conditions.set("Ready", ...)'
+    if controller.filters.update is not None:
+        yield "its update filter can't reject a new generation; to skip work, check for that in the handler"
+
+
+def _crd_problems(resource: ResourceSelector, kinds: Kinds) -> Iterator[str]:
+    kind = kinds.get(resource)
+    if kind is None or kind.definition is None:
+        yield f"the CRD of {resource} could not be checked; pass it with --crds, or save it beside the handlers"
+    elif not is_v1(kind.definition):
+        yield f"the CRD {kind} could not be checked; convert it to apiextensions.k8s.io/v1"
+    elif kind.is_external:
+        for version in kind.definition["spec"].get("versions") or ():
+            if isinstance(version, dict) and version.get("name") in kind.versions:
+                place = f"{version['name']} of the CRD {kind}"
+                try:
+                    yield from (f"in {place}, {cause}; {fix}" for cause, fix in version_gaps(version))
+                except AttributeError, TypeError:  # no server has validated the file
+                    yield f"{place} is malformed; `kubectl apply --dry-run=server` shows where"
