@@ -19,7 +19,7 @@ from opkit._registry.loader import LoadError
 from opkit._registry.loader.source_files import default_handlers_file
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.printing import short_path
-from opkit._registry.plan.webhook_namespaces import excluded_note, installed_in
+from opkit._registry.plan.webhook_manifests import excluded_note, installed_in
 from opkit.errors import Problem, RegistrationError
 
 

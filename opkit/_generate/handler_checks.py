@@ -12,7 +12,7 @@ from opkit._core.api.resource import ResourceSelector
 from opkit._files.crd_files import is_v1
 from opkit._generate import builtin_api
 from opkit._generate.kinds import Kinds, RbacKind
-from opkit._registry.declarations.external_calls import external_calls
+from opkit._registry.declarations.source import external_calls
 from opkit._registry.plan.external_fields import UNKNOWN_FIELD, declared_fields, unclear_handlers
 from opkit._registry.plan.missing_names import may_name_operator, missing_names
 from opkit._registry.plan.parts import (
@@ -25,7 +25,7 @@ from opkit._registry.plan.parts import (
 )
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.printing import short_path
-from opkit._registry.plan.webhook_namespaces import is_satisfiable
+from opkit._registry.plan.webhook_manifests import is_satisfiable
 lazy from opkit._crd.health_checks import version_gaps
 
 _NEVER = "is never called"

@@ -8,8 +8,8 @@ from opkit._lazy_imports import run_postponed_imports
 from opkit._registry.changes import Changes
 from opkit._registry.declarations.declarations import Declaration, KopfDeclaration, Mistake
 from opkit._registry.declarations.from_kopf import kopf_declarations
-from opkit._registry.plan.annotated_types import import_annotated
 from opkit._registry.plan.compiler import compile_plan
+from opkit._registry.plan.functions import import_annotated
 from opkit._registry.plan.plan import Plan
 
 

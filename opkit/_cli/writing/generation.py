@@ -26,9 +26,9 @@ from opkit._generate.rbac.rules import (
     wildcard_notes,
 )
 from opkit._generate.rbac.usage import Usage
+from opkit._registry.declarations.declarations import Problems
 from opkit._registry.plan.crds import compile_definitions
 from opkit._registry.plan.plan import Plan
-from opkit._registry.plan.problems import Problems
 
 _Rules = dict[RoleScope, list[Rule]]
 _Compare = Callable[[Sequence[Raw]], Iterable[str]]

@@ -25,7 +25,7 @@ from opkit._generate.manifests.manifests import DEFINITIONS, DISRUPTION_BUDGET, 
 from opkit._generate.manifests.serialization import as_yaml
 from opkit._generate.manifests.webhook_notes import MALFORMED
 from opkit._registry.plan.plan import Plan
-from opkit._registry.plan.webhook_namespaces import NAMESPACE_LABEL, installed_in
+from opkit._registry.plan.webhook_manifests import NAMESPACE_LABEL, installed_in
 from opkit.errors import OpkitError
 
 _METADATA, _VALUES, _SCHEMA, _TEMPLATES = "Chart.yaml", "values.yaml", "values.schema.json", "templates"

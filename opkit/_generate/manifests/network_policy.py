@@ -8,7 +8,7 @@ from opkit._generate.deployment_options.record import Option
 from opkit._generate.deployment_options.table import METRICS_FROM, MONITORING, NETWORK_POLICY, WEBHOOK_FROM
 from opkit._generate.manifests.workload import HEALTH_PORT, METRICS_PORT, WEBHOOK_PORT
 from opkit._registry.plan.plan import Plan
-from opkit._registry.plan.webhook_namespaces import NAMESPACE_LABEL
+from opkit._registry.plan.webhook_manifests import NAMESPACE_LABEL
 
 _SOURCES = {METRICS_PORT: METRICS_FROM, WEBHOOK_PORT: WEBHOOK_FROM}
 

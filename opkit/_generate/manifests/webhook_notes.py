@@ -19,7 +19,7 @@ from opkit._generate.manifests.serialization import as_yaml
 from opkit._generate.manifests.webhooks import crd_patch, namespaces_for
 from opkit._registry.plan.parts import AdmissionWebhook
 from opkit._registry.plan.plan import Plan
-from opkit._registry.plan.webhook_namespaces import (
+from opkit._registry.plan.webhook_manifests import (
     NAMESPACE_LABEL,
     OTHER,
     accepted_values,

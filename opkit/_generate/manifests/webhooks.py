@@ -14,7 +14,7 @@ from opkit._generate.kinds import Kinds, RbacKind
 from opkit._registry.plan import webhook_manifests
 from opkit._registry.plan.parts import AdmissionWebhook, ConversionWebhook
 from opkit._registry.plan.plan import Plan
-from opkit._registry.plan.webhook_namespaces import installed_in
+from opkit._registry.plan.webhook_manifests import installed_in
 from opkit.errors import Problem, RegistrationError
 
 _SERVICE_PORT = 443

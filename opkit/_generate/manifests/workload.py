@@ -14,7 +14,7 @@ from opkit._core.api.namespace_patterns import matches
 from opkit._core.config.settings import ShutdownSettings
 from opkit._generate.deployment_options.installation import Certificates, Installation
 from opkit._generate.deployment_options.table import LEASE, METRICS_TLS, NO_CREATE_NAMESPACE, OPTIONS, SELF_SIGNED
-from opkit._registry.plan.webhook_namespaces import NAMESPACE_LABEL
+from opkit._registry.plan.webhook_manifests import NAMESPACE_LABEL
 
 HEALTH_PORT, METRICS_PORT, WEBHOOK_PORT = 8081, 8080, 9443
 

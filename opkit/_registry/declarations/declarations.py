@@ -1,13 +1,14 @@
-"""Record the arguments and source location of each decorator, unvalidated, for the compiler."""
+"""Record the arguments and source location of each decorator, unvalidated, and the problems found in them."""
 
 import dataclasses
 import enum
 import sys
 import types
-from collections.abc import Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final
 
 from opkit._registry.predicates.expressions import FilterKind
+from opkit.errors import Problem
 
 
 @dataclasses.dataclass(frozen=True, order=True, slots=True)
@@ -163,3 +164,32 @@ class Mistake:
 
     message: str
     place: SourceLocation
+
+
+class Problems:
+    """Collect problems, so that the user sees all of them at once. Duplicates at the same location are dropped."""
+
+    def __init__(self) -> None:
+        self._found: dict[Problem, None] = {}
+
+    def add(self, place: SourceLocation, message: str) -> None:
+        # A filter or name that is used twice is checked twice, but should be reported once.
+        self._found[Problem(place.file, place.line, message)] = None
+
+    def attempt[**P, T](
+        self, place: SourceLocation, check: Callable[P, T], *args: P.args, **kwargs: P.kwargs
+    ) -> T | None:
+        """
+        Return the result of `check`. If it raises `TypeError` or `ValueError`, record a problem and return `None`.
+        """
+        try:
+            return check(*args, **kwargs)
+        except (TypeError, ValueError) as error:
+            self.add(place, str(error))
+            return None
+
+    def __iter__(self) -> Iterator[Problem]:
+        return iter(self._found)
+
+    def __len__(self) -> int:
+        return len(self._found)

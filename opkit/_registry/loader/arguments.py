@@ -11,10 +11,10 @@ from pathlib import Path
 from opkit import _kopf_version as kopf_version
 from opkit._registry.loader import kopf_handlers
 from opkit._registry.loader.errors import LoadError, as_load_error, no_handlers_error
+from opkit._registry.loader.imported import shadows_imported_package
 from opkit._registry.loader.isolation import Load
-from opkit._registry.loader.shadowing import shadows_imported_package
 from opkit._registry.loader.source_files import default_handlers_file, file_of, files_of
-from opkit._registry.plan.annotated_types import import_annotated
+from opkit._registry.plan.functions import import_annotated
 from opkit._registry.registry import Registry
 from opkit.errors import Problem, StartupError
 lazy from opkit._registry.loader.imported import files_with_imports

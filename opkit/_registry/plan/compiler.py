@@ -28,6 +28,7 @@ from opkit._registry.declarations.declarations import (
     Mistake,
     PermissionDeclaration,
     PollDeclaration,
+    Problems,
     ReconcileDeclaration,
     ReferenceDeclaration,
     ResourceDeclaration,
@@ -35,12 +36,9 @@ from opkit._registry.declarations.declarations import (
 )
 from opkit._registry.declarations.signature import HandlerRole
 from opkit._registry.plan import options, resources
-from opkit._registry.plan.annotated_types import annotated_types
-from opkit._registry.plan.chains import with_chains
-from opkit._registry.plan.conversions import compile_conversions, missing_conversions
 from opkit._registry.plan.crd_ownership import unreconciled_crds
 from opkit._registry.plan.crds import check_health_kind, compile_definitions, declared_classes, named_classes
-from opkit._registry.plan.functions import compile_handler
+from opkit._registry.plan.functions import annotated_types, compile_handler
 from opkit._registry.plan.group import ResourceGroup
 from opkit._registry.plan.parts import (
     ANY_KIND,
@@ -53,13 +51,35 @@ from opkit._registry.plan.parts import (
     ResourcePlan,
 )
 from opkit._registry.plan.plan import Plan
-from opkit._registry.plan.primary_watches import without_primary_watches
-from opkit._registry.plan.problems import Problems
 from opkit._registry.plan.resource_names import group_of, rbac_name
-from opkit._registry.plan.resources import named
+from opkit._registry.plan.resources import named, without_primary_watches
 from opkit._registry.plan.shared_queue import find_problems
-from opkit._registry.plan.webhooks import compile_webhooks
+from opkit._registry.plan.webhooks import compile_conversions, compile_webhooks, missing_conversions
 from opkit.errors import Problem, RegistrationError
+
+
+def _with_chains(plans: Sequence[ResourcePlan], indirect: Sequence[Reference]) -> list[ResourcePlan]:
+    """Add the plans' `chained` references (rule 13.23). `indirect` are those of resources without a controller."""
+    declared = [*(one for plan in plans for one in plan.references), *indirect]
+    return [
+        dataclasses.replace(
+            plan, chained=tuple(link for one in plan.references for link in _following(one, declared, [plan.resource]))
+        )
+        for plan in plans
+    ]
+
+
+def _following(
+    last: Reference, declared: Sequence[Reference], passed: Sequence[ResourceSelector]
+) -> Iterator[Reference]:
+    """Yield the references that continue a chain, each before those that continue it in turn."""
+    # A references function needs the whole object. A chain passes each resource once, so that a cycle ends.
+    if last.watch.metadata_only or any(last.resource.may_equal(one) for one in passed):
+        return
+    for one in declared:
+        if one.of.may_equal(last.resource):
+            yield (link := dataclasses.replace(one, via=last))
+            yield from _following(link, declared, [*passed, last.resource])
 
 
 def named_for_metrics(plans: Sequence[ResourcePlan]) -> tuple[ResourcePlan, ...]:
@@ -306,7 +326,7 @@ class _Compiler:
             group = ResourceGroup(resource, self.problems)
             group.take(declaration, self._named.get(id(declaration), _UNREADABLE))
             references += group.plan().references
-        plans = with_chains([group.plan() for group in self._groups], references)
+        plans = _with_chains([group.plan() for group in self._groups], references)
         reached = {one.function for plan in plans for one in plan.chained}
         for (declaration, resource), reference in zip(indirect, references, strict=True):
             if reference.function not in reached:

@@ -2,7 +2,7 @@
 
 import dataclasses
 import importlib.util
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
 from opkit._core.api.resource import ResourceSelector
@@ -10,10 +10,9 @@ from opkit._core.api.watch import Watch
 from opkit._crd import placeholders, sizes
 from opkit._crd.objects import Object
 from opkit._kubemodel.builtin_resources import BUILTIN_RESOURCES, is_builtin
-from opkit._registry.declarations.declarations import ClassDeclaration, Declaration
+from opkit._registry.declarations.declarations import ClassDeclaration, Declaration, Problems
 from opkit._registry.plan import options
 from opkit._registry.plan.parts import ResourcePlan
-from opkit._registry.plan.problems import Problems
 lazy from opkit._crd import builder, health_schema
 lazy from opkit._crd.builder import CrdNames
 lazy from opkit._crd.columns import Column, Scale
@@ -151,7 +150,7 @@ def _compile_placeholder(
         for option, default in _CRD_OPTIONS.items():
             if declaration.crd is False and bool(declaration.options[option]) != default:
                 problems.add(declaration.place, f"{option}= only changes a generated CRD: remove it, or crd=False")
-        version = _version(declaration, builder.CrdVersion, problems)
+        version = _version(declaration, problems)
         if version.name not in versions:
             versions[version.name] = placeholders.permissive_version(version.name, storage=declaration is stored)
         if version.scale is not None:
@@ -235,7 +234,7 @@ def _compile_crd(
             problems.add(one.place, problem)
         notes += outline.notes
         library_descriptions |= outline.library_descriptions
-        version = _version(one, builder.CrdVersion, problems)
+        version = _version(one, problems)
         if has_health:
             if (status := one.function.__opkit_parts__.get("status")) is not None:
                 status.has_health = True
@@ -251,7 +250,7 @@ def _compile_crd(
     return _Draft(builder.body(names, versions), notes, library_descriptions)
 
 
-def _paths(version: Any) -> Iterator[str]:
+def _paths(version: builder.CrdVersion) -> Iterator[str]:
     """Yield the field paths used by a version's columns, selectable fields and scale subresource."""
     yield from (column.path for column in version.columns)
     yield from version.selectable
@@ -259,13 +258,13 @@ def _paths(version: Any) -> Iterator[str]:
         yield from (path for path in dataclasses.astuple(version.scale) if path is not None)
 
 
-def _version(one: ClassDeclaration, make: Callable[..., Any], problems: Problems) -> Any:
+def _version(one: ClassDeclaration, problems: Problems) -> builder.CrdVersion:
     def flag(what: str) -> bool:
         return problems.attempt(one.place, options.flag, one.options[what], what) is not False
 
     if one.scale is not None and not isinstance(one.scale, Scale):
         problems.add(one.place, f"scale must be an opkit.scale(...), not {one.scale!r}")
-    return make(
+    return builder.CrdVersion(
         cls=one.function,
         name=str(ResourceSelector.parse(*one.resource).version),
         served=flag("served"),

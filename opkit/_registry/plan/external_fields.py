@@ -1,6 +1,6 @@
 """Determine which status fields of a resource hold the IDs of external resources."""
 
-from opkit._registry.declarations.external_calls import external_calls, shows_all_fields
+from opkit._registry.declarations.source import external_calls, shows_all_fields
 from opkit._registry.plan.parts import Handler, ResourcePlan
 
 UNKNOWN_FIELD = (

@@ -2,16 +2,19 @@
 
 import functools
 import operator
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
 from opkit._core.api.resource import ResourceSelector
+from opkit._core.api.watch import Watch
 from opkit._crd.library_objects import is_typed_model
 from opkit._crd.objects import Object
+from opkit._registry.declarations.binding import parameters_of
 from opkit._registry.declarations.declarations import (
     Declaration,
     FilterDeclaration,
     PollDeclaration,
+    Problems,
     ReferenceDeclaration,
     ResourceDeclaration,
 )
@@ -19,17 +22,16 @@ from opkit._registry.declarations.signature import (
     HandlerRole,
     ObjectNames,
     Signature,
+    alternatives,
     filter_problems,
     read_signature,
     source_of,
 )
 from opkit._registry.plan import options, resources
 from opkit._registry.plan.crds import MODELS_MISSING, has_models
-from opkit._registry.plan.model_choice import ModelChooser, is_class_of
+from opkit._registry.plan.model_choice import ModelChooser, is_class_of, typed_filter
 from opkit._registry.plan.parts import Filters, Handler, globals_of
-from opkit._registry.plan.problems import Problems
 from opkit._registry.plan.resource_names import object_parameter_name, parameter_names
-from opkit._registry.plan.typed_filters import typed_filter
 from opkit._registry.predicates.expressions import Filter, FilterKind, function_name
 lazy from opkit._crd import models
 
@@ -204,3 +206,30 @@ def declared_filter(declaration: FilterDeclaration, problems: Problems) -> Filte
 def _is_global(function: Any) -> bool:
     """Return whether a function is bound to its own name in its module."""
     return globals_of(function).get(getattr(function, "__name__", "")) is function
+
+
+def annotated_types(declarations: Iterable[Declaration]) -> Iterator[Any]:
+    """Yield the parameter types of the decorated functions, and of the functions in the decorators' arguments."""
+    for declaration in declarations:
+        values = [declaration.function, getattr(declaration, "resource", ()), *declaration.options.values()]
+        for function in _functions_in(values):
+            for parameter in parameters_of(function) or ():
+                yield from alternatives(parameter.annotation, function, declaration.local)
+
+
+def import_annotated(declarations: Iterable[Declaration]) -> None:
+    """Run the lazy imports that the annotations need, because those modules may declare resource classes."""
+    for _ in annotated_types(declarations):
+        pass
+
+
+def _functions_in(values: Iterable[Any]) -> Iterator[Callable[..., Any]]:
+    for value in values:
+        if isinstance(value, Filter):
+            yield from (part.function for part in value.parts())
+        elif isinstance(value, Watch):
+            yield from _functions_in(value.filters.values())
+        elif isinstance(value, tuple | list):
+            yield from _functions_in(value)
+        elif callable(value) and not isinstance(value, type):
+            yield value

@@ -2,7 +2,7 @@
 
 import dataclasses
 import functools
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 from opkit._core.api.health import READY
@@ -10,12 +10,14 @@ from opkit._core.api.marks import GROUP_LABEL
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.api.selector import FieldSelector, LabelSelector
 from opkit._core.api.watch import EVERYTHING, WatchOptions
+from opkit._registry.declarations.arguments import NEED_CONTENT
 from opkit._registry.declarations.declarations import (
     Declaration,
     DeleteDeclaration,
     FilterDeclaration,
     FinalizerDeclaration,
     PollDeclaration,
+    Problems,
     ReconcileDeclaration,
     ReferenceDeclaration,
     SecondaryDeclaration,
@@ -30,7 +32,7 @@ from opkit._registry.plan.functions import (
     compile_when,
     declared_filter,
 )
-from opkit._registry.plan.metadata_only import metadata_only_problems
+from opkit._registry.plan.model_choice import typed_function
 from opkit._registry.plan.parts import (
     ANCHORS,
     ANY_KIND,
@@ -44,8 +46,6 @@ from opkit._registry.plan.parts import (
     Secondary,
     Watched,
 )
-from opkit._registry.plan.problems import Problems
-from opkit._registry.plan.typed_filters import typed_function
 from opkit._registry.predicates.expressions import function_name
 
 
@@ -113,7 +113,7 @@ class ResourceGroup:
             any_references=tuple(one for one in references if one.resource == ANY_KIND),
         )
         for controller, declaration in zip(controllers, self.reconciles, strict=True):
-            for problem in metadata_only_problems(controller, plan) if controller.metadata_only else ():
+            for problem in _metadata_only_problems(controller, plan) if controller.metadata_only else ():
                 self.problems.add(declaration.place, problem)
         return plan
 
@@ -362,3 +362,54 @@ def _selects_all_of(first: ControllerPlan, second: ControllerPlan) -> bool:
 
 def _selectors(controller: ControllerPlan) -> tuple[str | None, str | None]:
     return controller.label_selector, controller.field_selector
+
+
+def _metadata_only_problems(controller: ControllerPlan, resource: ResourcePlan) -> Iterator[str]:
+    """Yield the conflicts of a metadata-only controller with its own options and with the rest of its resource."""
+    for what in _needs_of_content(controller, resource):
+        yield f"metadata_only=True caches no spec or status, but {what}; remove that, or watch whole objects"
+    if not all(other.metadata_only for other in resource.controllers):
+        for what in _shared_functions(resource):
+            yield (
+                f"{what} would get whole objects from one controller of {resource.resource}, and only metadata from "
+                "another; set metadata_only=True for all of them, or for none"
+            )
+
+
+def _needs_of_content(controller: ControllerPlan, resource: ResourcePlan) -> Iterator[str]:
+    if controller.error_condition and not controller.health:
+        yield "error_condition= needs the status"
+    # Every controller of a resource takes part in these two.
+    for other in resource.controllers:
+        if other.health:
+            yield f"{other.name} has health=True"
+        if other.external_fields:
+            yield f"{other.name} has external_fields="
+    yield from (f"{handler.name}() takes 'external'" for handler in resource.external_handlers)
+    handlers = [controller.reconcile, controller.on_invalid, controller.delete]
+    handlers += [reference.function for reference in (*resource.references, *resource.any_references)]
+    handlers += [poll.handler for poll in resource.polls]
+    for handler in filter(None, handlers):
+        yield from (f"{handler.name}() takes {name!r}" for name in _content_parameters(handler))
+    for poll in resource.polls:
+        handler = poll.handler
+        # Nothing would keep a poll from writing its partial body back.
+        if poll.each and _takes_body(handler):
+            yield f"the poll {handler.name}() takes the whole object"
+
+
+def _content_parameters(handler: Handler) -> list[str]:
+    """Return the parameters that would show an absent spec or status as empty, or as its defaults."""
+    typed = {argument.parameter for argument in handler.typed if not argument.is_kubernetes_object}
+    return sorted(typed | (handler.arguments & NEED_CONTENT))
+
+
+def _shared_functions(resource: ResourcePlan) -> Iterator[str]:
+    """Yield the functions that get their object from the cache of any controller."""
+    yield from (f"when= of {finalizer.name}" for finalizer in resource.finalizers if finalizer.when is not None)
+    references = (*resource.references, *resource.any_references)
+    yield from (f"{reference.function.name}()" for reference in references if _takes_body(reference.function))
+
+
+def _takes_body(handler: Handler) -> bool:
+    return bool(handler.object_argument or handler.typed or handler.takes_all or "body" in handler.arguments)

@@ -42,7 +42,6 @@ class Handler:
     """Whether the function is a module global, which is looked up again for each call."""
     resource_class: type | None = None
     """The class with which the decorator names the resource, if it uses one."""
-    """The parameters that receive a dict with the attributes of a model."""
 
     def resolve(self) -> Callable[..., Any]:
         """Return the function to call. It is looked up in its module each time, so that tests can patch it."""

@@ -121,9 +121,9 @@ def _controller_lines(controller: ControllerPlan) -> Iterator[str]:
             case "retry":
                 yield _row("retry", _retry(value))
             case "resync":
-                yield _row("resync", _resync(controller))
+                yield _row("resync", _limit(value, "every "))
             case "timeout":
-                yield _row("timeout", _timeout(controller))
+                yield _row("timeout", _limit(value))
             case _ if value != field.default:
                 yield _row(field.name.replace("_selector", "s"), _option(value))
 
@@ -144,10 +144,7 @@ def _option(value: Any) -> str:
 
 
 def _filter_lines(filters: Filters) -> Iterator[str]:
-    for kind in ("generic", "add", "update", "delete"):
-        found = getattr(filters, kind)
-        if found is not None:
-            yield _row("filter", f"{kind}: {found}")
+    return (_row("filter", f"{kind}: {text}") for kind, text in _filters_dict(filters).items())
 
 
 def _finalizer_lines(finalizers: tuple[Finalizer, ...]) -> Iterator[str]:
@@ -390,16 +387,10 @@ def _retry(retry: Retry | None) -> str:
     return f"after {delays}{end}"
 
 
-def _resync(controller: ControllerPlan) -> str:
-    if isinstance(controller.resync, FromSettings):
+def _limit(seconds: float | FromSettings | None, prefix: str = "") -> str:
+    if isinstance(seconds, FromSettings):
         return _FROM_SETTINGS
-    return f"every {_time(controller.resync)}" if controller.resync is not None else "off"
-
-
-def _timeout(controller: ControllerPlan) -> str:
-    if isinstance(controller.timeout, FromSettings):
-        return _FROM_SETTINGS
-    return _time(controller.timeout) if controller.timeout is not None else "off"
+    return prefix + _time(seconds) if seconds is not None else "off"
 
 
 def _time(seconds: float) -> str:

@@ -8,7 +8,7 @@ from opkit._core.api.resource import Resource
 from opkit._logging import get_logger
 from opkit._registry.plan import webhook_manifests
 from opkit._registry.plan.parts import AdmissionWebhook, Parts
-from opkit._registry.plan.webhook_namespaces import excluded_note, installed_in
+from opkit._registry.plan.webhook_manifests import excluded_note, installed_in
 
 logger = get_logger("opkit.webhooks")
 

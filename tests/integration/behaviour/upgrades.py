@@ -10,8 +10,8 @@ from pydantic import create_model
 
 import opkit
 from opkit._generate.crds.breaking import breaking_changes
+from opkit._registry.declarations.declarations import Problems
 from opkit._registry.plan.crds import compile_definitions, declared_classes
-from opkit._registry.plan.problems import Problems
 from tests.support.client import GROUP, JSON_PATCH, eventually, unique
 
 from .definitions import CRDS
