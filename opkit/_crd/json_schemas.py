@@ -1,22 +1,30 @@
 """Generate the JSON schema of a user's type with pydantic, marking the fields that a CRD can't fully express."""
 
+import builtins
+import collections
 import datetime
+import decimal
+import enum
 import functools
 import json
-from collections.abc import Iterable, Sequence
+import types
+import typing
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any
 
+import pydantic
 import re2
 from pydantic.json_schema import GenerateJsonSchema
 from pydantic_core import PydanticOmit, SchemaValidator, core_schema
 
-from opkit._crd.factories import constant_result
-from opkit._crd.library_objects import is_typed_model
-from opkit._crd.library_schemas import corrected
-from opkit._crd.markers import RULES, JsonSchema, rules_of
+from opkit._crd import models
+from opkit._crd.library_objects import go_fields, is_atomic, is_typed_model, model_name
+from opkit._crd.markers import ATOMIC, RULES, JsonSchema, int_or_string, rules_of
+from opkit._crd.model_types import is_model, own_annotations
 from opkit._crd.models import adapter, has_secret
-from opkit._crd.string_types import format_duration
+from opkit._crd.string_types import QUANTITY_PATTERN, Quantity, format_duration
 from opkit._crd.type_caches import cached_by_type
+from opkit._kubemodel.types import Field
 
 NOTE = "x-opkit-note"
 PROBLEM = "x-opkit-problem"
@@ -37,6 +45,45 @@ _NO_JSON = "the field's type has no JSON equivalent: annotate it with opkit.sche
 _BOUND_NAMES = frozenset({"gt", "ge", "lt", "le", "multiple_of"})
 
 
+# Internal keys, which are removed from the final CRD schema.
+LIBRARY_MODEL = "x-opkit-library-model"
+"""Marks a model or its subclass. The value is the library's description of it, if the schema uses that."""
+LIBRARY_FIELD = "x-opkit-library-field"
+"""Marks a field that the library declares, and which the user therefore can't annotate."""
+VALUE_CHECKS = "x-opkit-value-checks"
+"""Holds the constraints that a Go type puts on a value, and that its Python type lacks."""
+KEY_DEFAULT = "x-opkit-key-default"
+"""Holds the default that an optional field gets if it is a key of a `list_map`."""
+
+_GO_SCALARS: dict[str, JsonSchema] = {
+    "Quantity": {**int_or_string().keys, VALUE_CHECKS: {"pattern": QUANTITY_PATTERN}},
+    "int32": {"type": "integer", VALUE_CHECKS: {"format": "int32"}},
+    "bytes": {"type": "string", VALUE_CHECKS: {"format": "byte"}},
+}
+
+# The start of what the library's generator appends to each docstring.
+_BOILERPLATE = "Attributes:\n"
+
+
+# Types whose instances depend only on the arguments of the constructor.
+_PURE = (
+    str,
+    int,
+    float,
+    list,
+    tuple,
+    set,
+    frozenset,
+    dict,
+    collections.deque,
+    decimal.Decimal,
+    datetime.timedelta,
+    enum.Enum,
+    Quantity,
+)
+_HOOKS = ("__post_init__", "model_post_init")
+
+
 class _Generator(GenerateJsonSchema):
     """Generate a JSON schema with the extra keys that the CRD conversion needs."""
 
@@ -46,7 +93,7 @@ class _Generator(GenerateJsonSchema):
     _core_definitions: Sequence[Any] = ()
 
     def model_schema(self, schema: Any) -> JsonSchema:
-        return _with_rules(corrected(super().model_schema(schema), schema["cls"]), schema["cls"])
+        return _with_rules(_corrected(super().model_schema(schema), schema["cls"]), schema["cls"])
 
     def dataclass_schema(self, schema: Any) -> JsonSchema:
         return _with_rules(super().dataclass_schema(schema), schema["cls"])
@@ -126,7 +173,7 @@ class _Generator(GenerateJsonSchema):
     def _with_factory_result(self, schema: Any) -> Any:
         """Replace a default factory with its result, if that is constant and valid."""
         try:
-            default = constant_result(schema["default_factory"])
+            default = _constant_result(schema["default_factory"])
             # pydantic does not validate defaults, but the API server rejects a CRD with an invalid one.
             self._validated(schema, self.encode_default(default))
         except Exception:  # factories and validators are the user's code
@@ -202,3 +249,105 @@ def json_schema(type_: Any) -> JsonSchema:
         return _with_library_schemas(adapter(type_).json_schema(schema_generator=_DeferringGenerator))
     except PydanticOmit:
         return {PROBLEM: _NO_JSON}
+
+
+def _corrected(found: JsonSchema, cls: Any) -> JsonSchema:
+    """
+    Return a model's JSON schema, corrected with its Go type if it is a `kubernetes` model or a subclass of one.
+
+    Keyed lists, sets and defaults are left out on purpose. They would reject or change objects that are already stored,
+    such as one with a repeated environment variable, which is valid in a Pod.
+    """
+    if model_name(cls) is None:
+        return found
+    library = [base for base in cls.__mro__ if model_name(base) is not None][-1]
+    declared = {name for base in cls.__mro__[: cls.__mro__.index(library)] for name in own_annotations(base)}
+    fields = go_fields(cls)
+    properties = dict(found.get("properties", {}))
+    for name, info in library.model_fields.items():
+        key = info.serialization_alias or name
+        if name not in declared and key in properties:
+            properties[key] = {**_library_field(properties[key], fields.get(key)), LIBRARY_FIELD: True}
+    result = {**found, "properties": properties, LIBRARY_MODEL: "", ATOMIC: is_atomic(cls)}
+    if result.get("additionalProperties") is False:
+        del result["additionalProperties"]  # the library's choice, which deserves no warning
+    if cls is library:
+        result["description"] = found.get("description", "").partition(_BOILERPLATE)[0].strip()
+        result[LIBRARY_MODEL] = result["description"]
+    return result
+
+
+def _library_field(found: JsonSchema, field: Field | None) -> JsonSchema:
+    """Return the schema of a field, given its Go field if that is known."""
+    if field is None:
+        return found
+    if (typed := _go_schema(field.type)) is not None:
+        return {**typed, **{key: found[key] for key in ("description", "default") if key in found}}
+    if field.type == "string" and not field.pointer:
+        return {**found, KEY_DEFAULT: field.default or ""}
+    if field.type == "{}string":
+        return {**found, ATOMIC: field.atomic}
+    return found
+
+
+def _go_schema(go_type: str) -> JsonSchema | None:
+    """Return the schema of a Go type, or `None` if the Python type says as much."""
+    prefix = go_type[:2]
+    if prefix not in ("[]", "{}"):
+        return _GO_SCALARS.get(go_type)
+    if (inner := _go_schema(go_type[2:])) is None:
+        return None
+    return {"type": "array", "items": inner} if prefix == "[]" else {"type": "object", "additionalProperties": inner}
+
+
+def _constant_result(factory: Callable[..., Any]) -> Any:
+    """
+    Call a field's default factory and return the result. Raises `ValueError` if the result may vary between calls.
+
+    Equal results of two calls prove nothing: `date.today` would freeze the day on which the CRD was generated, and a
+    module variable may hold a password from the environment. So a factory may use only literals and the names of
+    classes. Exceptions from the factory propagate.
+    """
+    if _is_constant(factory, frozenset()):
+        first, second = factory(), factory()
+        if first == second:  # a model's validators are not inspected
+            return first
+    raise ValueError("the default factory may return a different value on each call")
+
+
+def _is_constant(factory: Any, outer: frozenset[int]) -> bool:
+    if id(factory) in outer:
+        return True
+    outer |= {id(factory)}
+    if isinstance(factory, functools.partial):
+        return _is_constant(factory.func, outer)
+    if isinstance(factory, types.FunctionType):
+        return all(isinstance(one, type) and _is_constant(one, outer) for one in _used_by(factory))
+    cls = typing.get_origin(factory) or factory
+    if is_model(cls):
+        own = [vars(base) for base in cls.__mro__ if base not in pydantic.BaseModel.__mro__]
+        has_hook = any(hook in one for one in own for hook in _HOOKS)
+        return not has_hook and all(_is_constant(one, outer) for one in models.default_factories(cls))
+    return isinstance(cls, type) and issubclass(cls, _PURE)
+
+
+def _used_by(function: types.FunctionType) -> list[Any]:
+    """
+    Return the globals, closure values and defaults that a function uses.
+
+    Each import, and each attribute other than an enum member, is represented by `None`, because its value is unknown.
+    """
+    scope = collections.ChainMap(function.__globals__, vars(builtins))
+    names = set(_names(function.__code__))
+    used = [scope[name] for name in names if name in scope]
+    used += [cell.cell_contents for cell in function.__closure__ or ()]
+    used += [*(function.__defaults__ or ()), *(function.__kwdefaults__ or {}).values()]
+    members = {name for one in used if isinstance(one, enum.EnumType) for name in one.__members__}
+    return [*used, *(None for name in names if name not in scope and name not in members)]
+
+
+def _names(code: types.CodeType) -> Iterator[str]:
+    yield from code.co_names
+    for constant in code.co_consts:
+        if isinstance(constant, types.CodeType):
+            yield from _names(constant)

@@ -14,8 +14,7 @@ import pydantic
 from pydantic_core import SchemaSerializer, SchemaValidator, core_schema
 
 from opkit._core.api.body import LEAVES, Raw, clone
-from opkit._crd.go_types import go_fields
-from opkit._crd.library_objects import UNKNOWN_FIELDS, is_typed_model, mark_of, set_mark
+from opkit._crd.library_objects import UNKNOWN_FIELDS, go_fields, is_typed_model, mark_of, set_mark
 
 Schema = dict[str, Any]
 

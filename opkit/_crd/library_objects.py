@@ -1,17 +1,21 @@
 """
 Recognize models of the `kubernetes` and `kubernetes_asyncio` clients and pykube objects, and convert them to dicts.
 
-The libraries are optional and slow to import, so their classes are recognized by module name.
+The libraries are optional and slow to import, so their classes are recognized by module name. A model's Go type knows
+more than the model, such as which fields are quantities.
 """
 
 import copy
+import functools
 import re
 import sys
+from collections.abc import Mapping
 from typing import Any, NamedTuple, Protocol
 
 from opkit._core.api.resource import Resource, plural_of
 from opkit._crd.type_caches import cached_by_type
 from opkit._kubemodel.builtin_resources import BUILTIN_RESOURCES
+lazy from opkit._kubemodel import types
 
 
 class KubernetesModel(Protocol):
@@ -176,3 +180,30 @@ def _library_class(cls: type) -> type | None:
         if (base.__module__, base.__name__) == ("pykube.objects", "APIObject"):
             return base
     return None
+
+
+def go_fields(cls: type) -> Mapping[str, types.Field]:
+    """Return the fields of a model's Go type by JSON name, or none if the class is no model or its type is unknown."""
+    return types.struct_fields(_go_type(model_name(cls)))
+
+
+def is_atomic(cls: type) -> bool:
+    """Return whether server-side apply replaces a model's Go type as a whole, as it does a label selector."""
+    return _go_type(model_name(cls)) in _atomic_types()
+
+
+@functools.cache
+def _go_type(name: ModelName | None) -> str:
+    """Return the name of a model's Go type, or an empty string if it is unknown."""
+    if name is None:
+        return ""
+    suffix = f".{name.version}.{name.type}"
+    found = [known for known in types.names() if known.startswith(name.prefix.lower()) and known.endswith(suffix)]
+    return found[0] if len(found) == 1 else ""
+
+
+@functools.cache
+def _atomic_types() -> frozenset[str]:
+    # The table marks the fields that have such a type, not the type itself.
+    fields = (field for name in types.names() for field in types.named(name).fields.values())
+    return frozenset(field.type.removeprefix("[]") for field in fields if field.atomic)

@@ -33,8 +33,7 @@ from opkit._crd.model_types import is_model as is_model
 from opkit._crd.model_types import own_annotations, substitute_type_vars, without_aliases
 from opkit._crd.status import DEFAULT_STATUS, read_proposed_status, read_status
 from opkit._crd.type_caches import cached_by_type
-from opkit._crd.write_back.foreign import as_stored, link_models
-from opkit._crd.write_back.payloads import restored_body
+from opkit._crd.write_back.payloads import as_stored, link_models, restored_body
 from opkit._crd.write_back.readings import Reading, Readings
 from opkit._crd.write_back.snapshots import take_snapshot
 from opkit._kubemodel.builtin_resources import BUILTIN_RESOURCES

@@ -9,8 +9,16 @@ import re
 from collections.abc import Hashable, Iterator, Sequence
 from typing import Any
 
-from opkit._crd.json_schemas import NOTE, PROBLEM, is_valid_re2, json_schema
-from opkit._crd.library_schemas import KEY_DEFAULT, LIBRARY_FIELD, LIBRARY_MODEL, VALUE_CHECKS
+from opkit._crd.json_schemas import (
+    KEY_DEFAULT,
+    LIBRARY_FIELD,
+    LIBRARY_MODEL,
+    NOTE,
+    PROBLEM,
+    VALUE_CHECKS,
+    is_valid_re2,
+    json_schema,
+)
 from opkit._crd.markers import (
     ATOMIC,
     EMBEDDED,

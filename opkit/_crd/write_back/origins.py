@@ -11,8 +11,7 @@ from typing import Any
 from opkit._crd import models
 from opkit._crd.salvage import salvage
 from opkit._crd.structural import Schema, field_schema, schema_of
-from opkit._crd.write_back.leaves import Leaves, Path, walk
-from opkit._crd.write_back.snapshots import Snapshot
+from opkit._crd.write_back.snapshots import Leaves, Path, Snapshot, walk_leaves
 
 
 @dataclasses.dataclass(eq=False)
@@ -144,7 +143,7 @@ def _unique_positions(items: list[Leaves], paths: set[Path]) -> dict[Leaves, int
 
 def _normalized(item: Any) -> Leaves:
     """Flatten a list item in a form that the usual conversions of a model don't change."""
-    return frozenset((path, _normal_text(value)) for path, value in walk(item))
+    return frozenset((path, _normal_text(value)) for path, value in walk_leaves(item))
 
 
 def _normal_text(value: Any) -> str:

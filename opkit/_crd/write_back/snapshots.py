@@ -1,14 +1,20 @@
-"""Record which Python objects a model consists of, to recognize each of them after an edit."""
+"""Record which Python objects a model consists of, and flatten JSON values, to recognize each part after an edit."""
 
 import collections
 import dataclasses
 import itertools
+from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 from opkit._core.api.body import LEAVES, Raw
 from opkit._crd.type_caches import cached_by_type
 
 _serials = itertools.count()
+
+
+Path = tuple[str | int, ...]
+Leaves = frozenset[tuple[Path, str]]
+"""The path and the `repr` of each innermost value in a JSON document, other than null."""
 
 
 class Snapshot(NamedTuple):
@@ -103,3 +109,37 @@ def _fits(snapshot: Snapshot, dumped: Any) -> bool:
     if isinstance(dumped, dict):
         return all(_fits(field, dumped[key]) for key, field in snapshot.fields(dumped).items())
     return type(dumped) not in LEAVES or type(snapshot.value) is not type(dumped) or snapshot.value == dumped
+
+
+def leaves(value: Any) -> Leaves:
+    """Flatten a JSON value. A map or list without values is a leaf, because `emptyDir: {}` has a meaning."""
+    return frozenset(
+        (path, str.__repr__(leaf) if isinstance(leaf, str) else repr(leaf)) for path, leaf in walk_leaves(value)
+    )
+
+
+def walk_leaves(value: Any, path: Path = ()) -> Iterator[tuple[Path, Any]]:
+    """Yield the path and the value of each leaf."""
+    if isinstance(value, dict | list):
+        entries = value.items() if isinstance(value, dict) else enumerate(value)
+        found = [leaf for key, child in entries if child is not None for leaf in walk_leaves(child, (*path, key))]
+        yield from found or [(path, type(value)())]
+    elif value is not None:
+        yield path, value
+
+
+def undeclared(stored: Any, read: Any) -> Leaves:
+    """Return the stored values that a model lacks, given the model's JSON."""
+    return frozenset(_undeclared(stored, read, ()))
+
+
+def _undeclared(stored: Any, read: Any, path: Path) -> Iterator[tuple[Path, str]]:
+    if isinstance(stored, dict) and isinstance(read, dict):
+        for key, value in stored.items():
+            if key in read:
+                yield from _undeclared(value, read[key], (*path, key))
+            else:
+                yield from (((*path, key, *below), text) for below, text in leaves(value))
+    elif isinstance(stored, list) and isinstance(read, list):
+        for index, pair in enumerate(zip(stored, read, strict=False)):
+            yield from _undeclared(*pair, (*path, index))

@@ -13,7 +13,7 @@ from opkit._kubemodel.builtin_resources import BUILTIN_RESOURCES, is_builtin
 from opkit._registry.declarations.declarations import ClassDeclaration, Declaration, Problems
 from opkit._registry.plan import options
 from opkit._registry.plan.parts import ResourcePlan
-lazy from opkit._crd import builder, health_schema
+lazy from opkit._crd import builder, health
 lazy from opkit._crd.builder import CrdNames
 lazy from opkit._crd.columns import Column, Scale
 
@@ -238,10 +238,10 @@ def _compile_crd(
         if has_health:
             if (status := one.function.__opkit_parts__.get("status")) is not None:
                 status.has_health = True
-            for problem in health_schema.problems(outline.schema):
+            for problem in health.schema_problems(outline.schema):
                 problems.add(one.place, f"{one.function.__name__} can't be used with health=True: {problem}")
-            outline.schema = health_schema.with_health(outline.schema)
-            version = dataclasses.replace(version, columns=health_schema.with_health_columns(version.columns))
+            outline.schema = health.with_health(outline.schema)
+            version = dataclasses.replace(version, columns=health.with_health_columns(version.columns))
         lost = [path for path in _paths(version) if builder.names_missing_field(outline.schema, path)]
         notes += [
             f"{one.function.__name__}: the JSONPath {path} shows nothing, since there is no such field" for path in lost

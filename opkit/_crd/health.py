@@ -1,12 +1,17 @@
-"""Find what a CRD version lacks for `health=True`."""
+"""Add the status fields and printer columns of `health=True` to a generated CRD, and find what another one lacks."""
 
+import contextlib
 import re
 from collections.abc import Iterator, Sequence
+from typing import Any
 
 from opkit._core.api.body import Raw
 from opkit._core.api.health import NOT_OBSERVED, OBSERVED_GENERATION, READY, STALLED
+from opkit._crd import markers
 from opkit._crd.columns import Column, column
-from opkit._crd.markers import PRESERVE
+from opkit._crd.markers import INT_OR_STRING, PRESERVE, RULES
+lazy from opkit._crd import models, structural
+lazy from opkit._crd.structural import Schema, StructuralSchema
 
 Gap = tuple[str, str]
 """A cause and its fix."""
@@ -27,6 +32,27 @@ _CONDITION_FIELDS = {
 _CONDITION_VALUES = {"type": (READY, STALLED), "status": ("True", "False", "Unknown")}
 
 _ANYTHING: Raw = {PRESERVE: True}
+
+
+_GENERATION = {"default": NOT_OBSERVED, "format": "int64", "type": "integer"}
+
+# These would reject a status with only the health fields, or keep the server from applying the default.
+_DROPPED = ("required", "oneOf", "minProperties", "nullable")
+
+
+# How Kubernetes escapes field names in CEL.
+_CEL_ESCAPES = {"__": "__underscores__", ".": "__dot__", "-": "__dash__", "/": "__slash__"}
+_CEL_KEYWORDS = frozenset({
+    "as", "break", "const", "continue", "else", "false", "for", "function", "if", "import", "in", "let", "loop",
+    "namespace", "null", "package", "return", "true", "var", "void", "while",
+})  # fmt: skip
+
+_IS_WRITTEN = r"has\([.\w]+\)(?: \|\| has\([.\w]+\))*"
+_STATUS_RULE = re.compile(rf"\A!\({_IS_WRITTEN}\) \|\| \((.*)\)\Z", re.DOTALL)
+_HAS_STATUS = re.compile(rf"\((has\(\s*\w+\.status\s*\)) && \({_IS_WRITTEN}\)\)")
+
+
+HEALTH_FIELDS = frozenset({"conditions", OBSERVED_GENERATION})
 
 
 def version_gaps(version: Raw) -> Iterator[Gap]:
@@ -130,3 +156,103 @@ def _unfilled(schema: Raw, written: Sequence[str]) -> str:
     """List an object's required fields that have no default and are not among the `written` ones."""
     unwritten = (name for name in schema.get("required") or () if name not in written)
     return ", ".join(name for name in unwritten if "default" not in (_field(schema, name) or {}))
+
+
+def schema_problems(root: Schema) -> Iterator[str]:
+    """Yield the cause and the fix for each part of a class's schema that conflicts with the health fields."""
+    status = root["properties"].get("status", {})
+    if status.get("type", "object") != "object" or "additionalProperties" in status:
+        yield "its status can't hold observedGeneration and conditions; make it a model, or dict[str, Any]"
+        return
+    fields = status.get("properties", {})
+    generation = fields.get(OBSERVED_GENERATION, _GENERATION)
+    has_other_type = generation.get("type") != "integer"
+    if has_other_type or RULES in generation or not accepts_generations(generation, NOT_OBSERVED):
+        yield (
+            f"status.observedGeneration must accept every integer from {NOT_OBSERVED}; "
+            "remove that field, or make it an int without constraints"
+        )
+    if "conditions" in fields and (gaps := list(condition_gaps(fields["conditions"]))):
+        yield (
+            f"{', and '.join(cause for cause, _ in gaps)}; remove status.conditions, or make it "
+            "Annotated[list[opkit.Condition], opkit.schema.conditions()]"
+        )
+
+
+def with_health(root: Schema) -> Schema:
+    """Return a version's schema with the health fields and the status default."""
+    status = {key: value for key, value in root["properties"].get("status", {}).items() if key not in _DROPPED}
+    fields = dict(status.get("properties", {}))
+    fields.setdefault("conditions", StructuralSchema(dict(markers.conditions().keys), "").schema)
+    generation = {**fields.get(OBSERVED_GENERATION, {}), **_GENERATION}
+    fields[OBSERVED_GENERATION] = {key: generation[key] for key in sorted(generation) if key != "nullable"}
+    status |= {"default": {OBSERVED_GENERATION: NOT_OBSERVED}, "properties": fields, "type": "object"}
+    if RULES in status:
+        status[RULES] = [{**rule, "rule": _status_rule(rule["rule"], fields)} for rule in status[RULES]]
+    root = {**root, "properties": {**root["properties"], "status": dict(sorted(status.items()))}}
+    if RULES in root:
+        root[RULES] = [{**rule, "rule": _object_rule(rule["rule"], fields)} for rule in root[RULES]]
+    return root
+
+
+def with_health_columns(columns: Sequence[Column]) -> tuple[Column, ...]:
+    """Return the columns with Ready and Reason, which come before the age."""
+    missing = missing_columns([column.as_dict() for column in columns])
+    ages = (index for index, column in enumerate(columns) if column.path == ".metadata.creationTimestamp")
+    position = next(ages, len(columns))
+    return (*columns[:position], *missing, *columns[position:])
+
+
+def _status_rule(rule: str, fields: Raw) -> str:
+    """Make a CEL rule skip a status that has only the health fields, as the server skips an absent one."""
+    subject = "oldSelf" if re.search(r"\boldSelf\b", rule) else "self"
+    comment_end = "\n" if "//" in rule else ""
+    return f"!({_is_written(subject, fields)}) || ({rule}{comment_end})"
+
+
+def _object_rule(rule: str, fields: Raw) -> str:
+    """Make `has(self.status)` in a CEL rule false for a status that has only the health fields."""
+    # A rule about the health fields must see them.
+    if re.search(r"\.status\.(conditions|observedGeneration)\b", rule):
+        fields = {}
+    return re.sub(
+        r"\bhas\(\s*((?:self|oldSelf)\.status)\s*\)",
+        lambda match: f"({match[0]} && ({_is_written(match[1], fields)}))",
+        rule,
+    )
+
+
+def declared_rule(rule: str) -> str:
+    """Return a CEL rule without the checks that `_status_rule` and `_object_rule` add."""
+    return _HAS_STATUS.sub(r"\1", _STATUS_RULE.sub(r"\1", rule))
+
+
+def _is_written(status: str, fields: Raw) -> str:
+    """Return a CEL expression for whether a status has any of its model's own fields."""
+    own = (name for name in fields if name not in ("conditions", OBSERVED_GENERATION) and _has_cel_type(fields[name]))
+    names = [name for name in map(_cel_name, own) if name.isascii() and name.isidentifier()]
+    return " || ".join(f"has({status}.{name})" for name in names or ["conditions"])
+
+
+def _has_cel_type(field: Raw) -> bool:
+    """Return whether CEL can refer to a field. It can't if the field, or its items, may have any type."""
+    inner = field.get("items") or field.get("additionalProperties")
+    return _has_cel_type(inner) if inner else "type" in field or INT_OR_STRING in field
+
+
+def _cel_name(name: str) -> str:
+    return f"__{name}__" if name in _CEL_KEYWORDS else re.sub(r"__|[-./]", lambda match: _CEL_ESCAPES[match[0]], name)
+
+
+def validate_status(type_: Any, status: Any) -> Any:
+    """Validate a status as a type that may forbid the health fields as extra ones. Raises `ModelValidationError`."""
+    undeclared: frozenset[str] = frozenset()
+    try:
+        return models.read(type_, status, "status")
+    except models.ModelValidationError:
+        if isinstance(status, dict) and OBSERVED_GENERATION in status:
+            with contextlib.suppress(Exception):  # a user's type may have no schema
+                undeclared = HEALTH_FIELDS.difference(structural.schema_of(type_).get("properties", HEALTH_FIELDS))
+        if not undeclared:
+            raise
+    return models.read(type_, {key: value for key, value in status.items() if key not in undeclared}, "status")
