@@ -18,9 +18,9 @@ from opkit._core.sharding import InvalidShardMap
 from opkit._core.timing.clock import time_of_day
 from opkit._endpoints.status.formatting import duration, format_time, one_line, table
 from opkit._leaderelection import lease_metadata
-from opkit._leaderelection.fence_check import LEASES
 from opkit._leaderelection.overview import overview, owner
 from opkit.errors import NotFound
+lazy from opkit._leaderelection.election_loop import LEASES
 
 _HEAD = ("REPLICA", "SHARDS", "RENEWED", "")
 

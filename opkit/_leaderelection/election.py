@@ -17,12 +17,18 @@ from opkit._core.api.protocol import ClusterApi
 from opkit._core.config.settings import LeaderElectionSettings
 from opkit._core.counters import LeaseCounters
 from opkit._core.timing.clock import Clock
-from opkit._leaderelection.election_loop import ElectionLoop, LeaseClient, StatusCallback
+from opkit._leaderelection.election_loop import (
+    NEEDED,
+    NEEDED_FOR_SHARDING,
+    ElectionLoop,
+    LeaseClient,
+    StatusCallback,
+    review_permissions,
+)
 from opkit._leaderelection.elector import ElectionTimings, LeaseElector, LeaseRequest
 from opkit._leaderelection.lease_lock import LeaseLock
 from opkit._leaderelection.lease_metadata import selector
 from opkit._leaderelection.loops import ElectionHost
-from opkit._leaderelection.permissions import NEEDED, NEEDED_FOR_SHARDING, review
 from opkit._leaderelection.pod_identity import PodIdentity
 from opkit._leaderelection.shard_elector import ShardElector
 from opkit._leaderelection.shard_ownership import Shards
@@ -170,8 +176,8 @@ class LeaseElection:
         while True:
             try:
                 if self._candidate.shards is not None:
-                    return await review(cluster, None, namespace, NEEDED_FOR_SHARDING)
-                return await review(cluster, self._candidate.lease, namespace, NEEDED)
+                    return await review_permissions(cluster, None, namespace, NEEDED_FOR_SHARDING)
+                return await review_permissions(cluster, self._candidate.lease, namespace, NEEDED)
             except ApiError as error:
                 logger.debug("Failed to check the RBAC permissions on Leases; will retry: %s", error)
                 await clock.sleep(self._times.retry_delay(self._candidate.random))

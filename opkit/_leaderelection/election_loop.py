@@ -12,6 +12,7 @@ import math
 import random
 from collections.abc import Callable, Sequence
 
+from opkit._client.access_review import is_allowed
 from opkit._core.api.body import Raw, metadata
 from opkit._core.api.protocol import ClusterApi, EventType, Mark, WatchScope
 from opkit._core.api.resource import Resource
@@ -19,7 +20,7 @@ from opkit._core.timing.clock import Clock
 from opkit._leaderelection.elector import ElectionStatus, ElectionTimings, LeaseElector, LeaseRequest
 from opkit._leaderelection.state import ElectionState
 from opkit._logging import get_logger
-from opkit.errors import ApiError, Unreachable
+from opkit.errors import ApiError, StartupError, Unreachable
 
 logger = get_logger("opkit.lease")
 
@@ -43,6 +44,16 @@ _REJECTED = (400, 403, 422)
 
 StatusCallback = Callable[[ElectionStatus], None]
 """A callback for each change of the election status. It runs in the election's loop, and must not block or raise."""
+
+
+NEEDED = ("get", "create", "update")
+"""The verbs that a replica needs on its Lease to become the leader."""
+
+NEEDED_FOR_SHARDING = (*NEEDED, "delete", "list", "watch")
+"""The verbs that sharded replicas need on all Leases in the namespace."""
+
+RECOMMENDED = ("list", "watch")
+"""The optional RBAC verbs that let a replica watch its Lease instead of polling it."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -344,3 +355,31 @@ class ElectionLoop:
 def _is_unavailable(error: ApiError) -> bool:
     """Return whether an error means that the API server is unreachable, overloaded or failing (429 or 5xx)."""
     return error.status in (0, 429) or error.status >= 500
+
+
+async def review_permissions(cluster: ClusterApi, name: str | None, namespace: str, needed: Sequence[str]) -> None:
+    """
+    Check the RBAC permissions on one Lease, or without `name` on all Leases in the namespace.
+
+    Raises `StartupError` with the rule to add if a permission is missing, or `ApiError` if the check itself fails.
+    """
+    missing = [verb for verb in needed if not await _may(cluster, verb, name, namespace)]
+    if missing:
+        what = f"the Lease {namespace}/{name}" if name is not None else f"Leases in {namespace}"
+        raise StartupError(
+            f"leader election lacks the RBAC permission to {', '.join(missing)} {what}; add this rule to "
+            f"a Role in the namespace {namespace}: "
+            f"{{apiGroups: [{LEASES.group}], resources: [{LEASES.plural}], "
+            f"verbs: [{', '.join(dict.fromkeys((*needed, *RECOMMENDED)))}]}}"
+        )
+
+
+async def _may(cluster: ClusterApi, verb: str, name: str | None, namespace: str) -> bool:
+    # RBAC can't restrict create to one name.
+    named = name if verb != "create" else None
+    try:
+        return await is_allowed(cluster, verb, LEASES.group, LEASES.plural, namespace=namespace, name=named)
+    except ApiError as error:
+        if error.status in (403, 404, 405):
+            return True  # access reviews are unavailable, so just try the request
+        raise

@@ -12,7 +12,6 @@ from typing import Any
 
 from opkit._core.api.body import Raw
 from opkit._leaderelection import lease_metadata
-from opkit.errors import ApiError, Forbidden
 
 _NAME = "opkit-fence"
 
@@ -21,7 +20,7 @@ _POD = 'request.userInfo.?extra[?"authentication.kubernetes.io/pod-name"][?0].or
 
 _HOLDER = 'params.?spec.?holderIdentity.orValue("")'
 
-# Only dry runs of Lease requests are evaluated (see `fence_check`), because standbys must create real Leases.
+# Only dry runs of Lease requests are evaluated, to probe the policy. Standbys must create real Leases.
 _IS_NO_LEASE = 'request.resource.group != "coordination.k8s.io" || request.dryRun'
 
 # Match the whole name before the last "_", so that `web-1` does not match `web-10`.
@@ -109,11 +108,6 @@ class Fence:
             # Without a Lease the leader is unknown, and Deny would reject the requests of all users.
             "paramRef": {**leases, "namespace": self.namespace, "parameterNotFoundAction": "Allow"},
         }
-
-
-def is_refused(error: ApiError) -> bool:
-    """Return whether the fencing admission policy rejected a write because the pod does not hold its Lease."""
-    return isinstance(error, Forbidden) and f"ValidatingAdmissionPolicy '{_NAME}." in error.message
 
 
 def _object(kind: str, name: str, spec: dict[str, Any]) -> Raw:

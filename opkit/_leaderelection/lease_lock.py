@@ -28,9 +28,15 @@ from opkit._core.api.body import Raw, metadata
 from opkit._core.api.marks import HOLDER_ANNOTATION, SUCCESSOR_ANNOTATION, UNREADY_ANNOTATION
 from opkit._core.bounded_dict import BoundedDict
 from opkit._leaderelection.elector import NEVER, ElectionStatus, ElectionTimings, LeaseRequest
-from opkit._leaderelection.lease_metadata import with_metadata
+from opkit._leaderelection.lease_metadata import (
+    LeaseRecord,
+    annotation_of,
+    empty_lease,
+    stamp,
+    version_of,
+    with_metadata,
+)
 from opkit._leaderelection.observed_lease import ObservedLease
-from opkit._leaderelection.record import LeaseRecord, annotation_of, empty_lease, stamp, version_of
 from opkit._leaderelection.state import ElectionState
 from opkit.errors import ApiError
 

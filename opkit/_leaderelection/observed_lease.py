@@ -10,7 +10,7 @@ import random
 from opkit._core.api.body import Raw
 from opkit._core.api.marks import SHARD_MAP_ANNOTATION
 from opkit._leaderelection.elector import ElectionTimings
-from opkit._leaderelection.record import LeaseRecord, annotation_of, holder_container_of, version_of
+from opkit._leaderelection.lease_metadata import LeaseRecord, annotation_of, holder_container_of, version_of
 
 # Jitter in seconds, so that replicas don't all try to acquire a Lease at once.
 _SPREAD = 0.5

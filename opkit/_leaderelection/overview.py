@@ -12,7 +12,7 @@ from opkit._core.api.body import Raw, metadata
 from opkit._core.api.marks import SHARD_MAP_ANNOTATION
 from opkit._core.sharding import InvalidShardMap, ShardMap, ShardMember, ranges, read, shard_of, shard_of_text
 from opkit._leaderelection import lease_metadata
-from opkit._leaderelection.record import LeaseRecord, annotation_of
+from opkit._leaderelection.lease_metadata import LeaseRecord, annotation_of
 
 
 def overview(lease: Raw, members: Sequence[Raw], now: datetime.datetime) -> dict[str, Any]:

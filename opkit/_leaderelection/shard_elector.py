@@ -41,8 +41,8 @@ from opkit._core.sharding import (
 from opkit._leaderelection import lease_metadata
 from opkit._leaderelection.elector import NEVER, ElectionStatus, ElectionTimings, LeaseRequest, ShardsByResource
 from opkit._leaderelection.lease_lock import LeaseLock
+from opkit._leaderelection.lease_metadata import LeaseRecord, annotation_of, empty_lease, stamp
 from opkit._leaderelection.observed_lease import ObservedLease
-from opkit._leaderelection.record import LeaseRecord, annotation_of, empty_lease, stamp
 from opkit._leaderelection.state import ElectionState
 from opkit.errors import ApiError
 

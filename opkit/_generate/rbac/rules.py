@@ -15,8 +15,7 @@ from opkit._generate.deployment_options.installation import Certificates, Instal
 from opkit._generate.kinds import Kinds, RbacKind
 from opkit._generate.rbac.kopf_needs import watched_kinds
 from opkit._generate.rbac.usage import Usage
-from opkit._leaderelection.election_loop import LEASES
-from opkit._leaderelection.permissions import NEEDED, NEEDED_FOR_SHARDING, RECOMMENDED
+from opkit._leaderelection.election_loop import LEASES, NEEDED, NEEDED_FOR_SHARDING, RECOMMENDED
 from opkit._registry.plan.parts import ANCHORS, ControllerPlan, Handler, Permission, ResourcePlan
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.resource_names import rbac_name

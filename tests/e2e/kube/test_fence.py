@@ -10,9 +10,9 @@ import yaml
 
 from opkit._cli import main
 from opkit._client.remote import RemoteCluster
-from opkit._leaderelection.fence_check import refusal
-from opkit._leaderelection.fence_policy import is_refused
-from opkit.errors import ApiError
+from opkit._leaderelection.election_loop import LEASES
+from opkit._leaderelection.lease_metadata import empty_lease
+from opkit.errors import ApiError, Forbidden
 from tests.support.client import APPLY, Api, eventually, unique
 
 pytestmark = pytest.mark.full
@@ -93,8 +93,21 @@ class Shop:
         return answer.status == 403 and is_refused(ApiError.of_body(answer.body, http_status=403))
 
     def tried(self, api, timeout=1.0):
-        """Probe the fence with this client, as an operator does."""
+        """Probe the fence with this client."""
         return tried(api, self.name, timeout)
+
+
+def is_refused(error):
+    return isinstance(error, Forbidden) and "ValidatingAdmissionPolicy 'opkit-fence." in error.message
+
+
+async def refusal(cluster, namespace):
+    """Return the fence's rejection of a dry-run create, which is the only Lease request that it evaluates."""
+    try:
+        await cluster.create(LEASES, empty_lease("web", namespace), namespace, dry_run=True)
+    except ApiError as error:
+        return error if is_refused(error) else None  # admission comes before AlreadyExists
+    return None
 
 
 def tried(api, namespace, timeout=1.0):
@@ -105,7 +118,13 @@ def tried(api, namespace, timeout=1.0):
         cluster = RemoteCluster(logins=[lambda **_: info])
         await cluster.open()
         try:
-            return await refusal(cluster, "web", namespace, timeout=timeout)
+            # API servers learn of a new holder with a delay, so only a lasting rejection counts.
+            end = time.monotonic() + timeout
+            while True:
+                error = await refusal(cluster, namespace)
+                if error is None or time.monotonic() >= end:
+                    return error
+                await asyncio.sleep(0.5)
         finally:
             await cluster.close()
 

@@ -7,8 +7,8 @@ from urllib.parse import quote
 
 import pytest
 
-from opkit._sharedqueue.backends.postgres import session
 from opkit._sharedqueue.backends.postgres import url as postgres_url
+from opkit._sharedqueue.backends.postgres.connections import _open_session
 from opkit.shared_queue import Completion, QueueBackendError, from_url
 from opkit.testing._conformance.backends import entry, take, uids_of
 from tests.e2e.shared_queue.postgres_server import PASSWORD, postgres_server
@@ -61,7 +61,7 @@ def test_parameters_take_effect(server):
     query = "application_name=a+b%20c&options=-c%20work_mem%3D7MB&timezone=Asia/Tokyo&keepalives_idle=77"
 
     async def check():
-        connection = await session.connect(postgres_url.parse(f"{server.url()}?{query}"), 10, {})
+        connection = await _open_session(postgres_url.parse(f"{server.url()}?{query}"), 10, {})
         shown = [await connection.fetchval(f"SHOW {name}") for name in ("application_name", "work_mem", "timezone")]
         sock = connection._transport.get_extra_info("socket")
         assert sock.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)

@@ -9,7 +9,7 @@ import yaml
 from opkit._core.api.marks import SHARD_MAP_ANNOTATION
 from opkit._core.sharding import ShardLayout, ShardMember, balanced, written
 from opkit._leaderelection import lease_metadata
-from opkit._leaderelection.record import LeaseRecord, empty_lease, stamp
+from opkit._leaderelection.lease_metadata import LeaseRecord, empty_lease, stamp
 from opkit.testing import EmbeddedCluster
 
 HOUR = datetime.timedelta(hours=1)

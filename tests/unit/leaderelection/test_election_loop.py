@@ -9,10 +9,9 @@ import random
 import pytest
 
 from opkit._core.api.protocol import EventType
-from opkit._leaderelection.election_loop import ElectionLoop, LeaseClient
+from opkit._leaderelection.election_loop import ElectionLoop, LeaseClient, review_permissions
 from opkit._leaderelection.elector import ElectionState, ElectionTimings
 from opkit._leaderelection.lease_lock import LeaseLock
-from opkit._leaderelection.permissions import review
 from opkit.errors import ApiError, StartupError
 from opkit.testing._process import VirtualClock
 from tests.support.internals import ClusterStore, SimulatedCluster, VirtualLoop
@@ -306,7 +305,7 @@ NEEDED = ("get", "create", "update")
 
 
 def reviewed(server):
-    asyncio.run(review(server, "op", "ns", NEEDED))
+    asyncio.run(review_permissions(server, "op", "ns", NEEDED))
     return [(one["verb"], one.get("name")) for one in server.asked]
 
 

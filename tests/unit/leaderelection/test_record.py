@@ -2,7 +2,7 @@
 
 import datetime
 
-from opkit._leaderelection.record import LeaseRecord, empty_lease, stamp, version_of
+from opkit._leaderelection.lease_metadata import LeaseRecord, empty_lease, stamp, version_of
 
 LEASE = {
     "metadata": {"name": "op", "resourceVersion": "7", "labels": {"team": "a"}},

@@ -5,7 +5,7 @@ import os
 import pytest
 
 from opkit._sharedqueue.backends.postgres import url as postgres_url
-from opkit._sharedqueue.backends.redis import url as redis_url
+from opkit._sharedqueue.backends.redis.connections import url_interpretations
 from opkit.shared_queue import QueueBackendError, from_url
 
 
@@ -88,4 +88,4 @@ def test_the_url_overrides_the_service_which_overrides_the_environment(tmp_path,
     ],
 )
 def test_redis_urls(url, readings):
-    assert redis_url.interpretations(url) == readings
+    assert url_interpretations(url) == readings

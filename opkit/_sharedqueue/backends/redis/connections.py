@@ -11,6 +11,7 @@ import re
 import uuid
 from collections.abc import AsyncIterator, Callable, Iterator
 from typing import Any
+from urllib.parse import quote
 
 from redis.asyncio import Redis
 from redis.asyncio.client import PubSub
@@ -29,7 +30,6 @@ from redis.exceptions import (
 
 from opkit._logging import get_logger
 from opkit._sharedqueue.backend import WritesRejectedError
-from opkit._sharedqueue.backends.redis import url as redis_url
 from opkit._sharedqueue.backends.redis.scripts import FORMAT, SCRIPT, UNKNOWN_FORMAT
 from opkit.errors import QueueBackendError, QueueBackendUnavailable
 
@@ -49,6 +49,10 @@ _NO_WRITES: dict[tuple[type[Exception] | tuple[()], str], str] = {
     ((), "NOREPLICAS"): "restore the Redis replicas, or lower min-replicas-to-write",
 }
 """The advice to show when Redis rejects writes, by exception class and Redis error code."""
+
+
+# An @ after the first /, ? or #, other than in the value of a query parameter.
+_LATE_AT = re.compile(r"[^/?#]*+(?!(/\d*)?\?\w+=[^#]*$).*@")
 
 
 def _client(url: str) -> Redis:
@@ -87,7 +91,7 @@ class RedisConnections:
     def __init__(self, url: str, name: str, notify: Callable[[str | None], None]) -> None:
         self._name, self._notify = f"{{{name}}}", notify
         try:
-            self._clients = [_client(reading) for reading in redis_url.interpretations(url)]
+            self._clients = [_client(reading) for reading in url_interpretations(url)]
         except TypeError, ValueError:  # the message may contain part of the password
             raise QueueBackendError(
                 "the queue's URL can't be read: use redis://user:password@host:6379/0, with %40 for an @ "
@@ -274,3 +278,33 @@ class RedisConnections:
             with contextlib.suppress(ResponseError):
                 if not (await self._client.config_get("save")).get("save"):
                     logger.warning("%s loses the queue when it restarts: set appendonly to yes", self._where)
+
+
+def url_interpretations(url: str) -> list[str]:
+    """
+    Return the redis-py URLs that a redis-cli URL may mean, in the order to try them.
+
+    In `redis://word@host`, the word is the password for redis-cli, and a user without a password for redis-py. Raises
+    `ValueError` if it is unclear where the password ends.
+    """
+    scheme, _, rest = url.strip().partition("://")
+    scheme = re.sub("^valkey", "redis", scheme.lower())
+    if scheme == "unix":
+        return [f"unix://{rest}"]
+    if _LATE_AT.match(rest):
+        # redis-cli ends the password at the first @, so it may contain /, ? and #.
+        credentials, _, address = rest.partition("@")
+        if "@" in address.partition("?")[0] or _LATE_AT.match(address):
+            raise ValueError(
+                "the end of the password in the Redis URL is ambiguous; redis-py could show part of it as "
+                "the host in errors"
+            )
+    else:
+        credentials = re.split("[/?#]", rest)[0].rpartition("@")[0]
+        address = rest[len(credentials) :].removeprefix("@")
+    if not credentials:
+        return [f"{scheme}://{address}"]
+    tail = f"{quote(credentials, safe=':%')}@{address}"
+    if ":" in credentials or re.search("[?&]password=", address):
+        return [f"{scheme}://{tail}"]
+    return [f"{scheme}://:{tail}", f"{scheme}://{tail}"]
