@@ -61,8 +61,6 @@ def _is_kopf_record(text: str) -> bool:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class KopfMetadata:
-    """Store the kopf metadata found on one object."""
-
     finalizers: dict[int, str]
     """kopf's finalizers on the object, by their index in `metadata.finalizers`."""
     annotations: dict[str, str]

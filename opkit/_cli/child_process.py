@@ -80,7 +80,6 @@ class ChildProcess:
             os.killpg(self._process.pid, signal.SIGKILL)
 
     def close(self) -> None:
-        """Close the socket to the process."""
         self.link.close()
 
 

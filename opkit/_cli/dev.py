@@ -46,7 +46,6 @@ def _bind_ui(requested: str | None) -> list[socket.socket]:
 
 
 def is_desktop_session() -> bool:
-    """Return whether this is an interactive desktop session."""
     if not sys.stderr.isatty() or os.environ.get("SSH_CONNECTION"):
         return False
     return sys.platform == "darwin" or bool(os.environ.get("DISPLAY") or os.environ.get("WAYLAND_DISPLAY"))

@@ -339,7 +339,6 @@ def _run_processes(
 
 
 def _loop_factory() -> Callable[[], asyncio.AbstractEventLoop] | None:
-    """Return uvloop's loop factory if uvloop is installed."""
     try:
         import uvloop
     except ImportError:

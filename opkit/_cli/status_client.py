@@ -112,7 +112,6 @@ def status_client_options(function: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def at_url(url: str, token_file: str | None) -> StatusClient:
-    """Return a client for the status API at a URL."""
     shown = without_credentials(url)
     try:
         parts = urllib.parse.urlsplit(url if "://" in url else f"http://{url}")
@@ -157,8 +156,6 @@ def _describe_operator(path: Path) -> str:
 
 
 class _UnixConnection(http.client.HTTPConnection):
-    """Connect to an HTTP server on a Unix socket."""
-
     def __init__(self, path: Path) -> None:
         super().__init__("localhost", timeout=_TIMEOUT)
         self._path = path

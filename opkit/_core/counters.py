@@ -55,8 +55,6 @@ class Histogram:
 
 
 class WebhookCounters:
-    """Count the HTTP requests for one webhook."""
-
     def __init__(self) -> None:
         self.codes = collections.Counter({200: 0, 500: 0})
         """The number of responses by status code. As in controller-runtime, two codes are exported from the start."""
@@ -257,8 +255,6 @@ class BackendCounters:
 
 
 class Counters:
-    """Store all counters of an operator."""
-
     def __init__(self, controllers: Iterable[tuple[str, str]] = ()) -> None:
         """Create the counters. `controllers` has each controller's name in metrics and the name of its handler."""
         self.controllers = {name: ControllerCounters(name, handler) for name, handler in controllers}

@@ -126,7 +126,6 @@ def _structure(cls: type[Object], part: ObjectField, *, has_value_checks: bool) 
 
 
 def names_missing_field(schema: dict[str, Any], path: str) -> bool:
-    """Return whether a JSONPath names a field that is not in the schema."""
     plain = re.split(r"[^-.\w]", path, maxsplit=1)[0]  # ignore everything from the first list subscript
     for name in filter(None, plain.split(".")):
         if name == "metadata" or schema.get(PRESERVE):

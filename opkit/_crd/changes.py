@@ -129,7 +129,6 @@ def with_containers(patch: Any, restored: Any, stored: Any) -> Any:
 
 
 def _without_stored_lists(patch: Schema, stored: Schema) -> Schema:
-    """Return a merge patch without the lists that equal the stored ones."""
     left = {}
     for key, value in patch.items():
         if isinstance(value, dict) and isinstance(stored.get(key), dict):

@@ -38,7 +38,6 @@ def without_aliases(annotation: Any, seen: tuple[object, ...] = ()) -> Any:
 
 
 def substitute_type_vars(annotation: Any, arguments: Mapping[Any, Any]) -> Any:
-    """Substitute the type variables in an annotation."""
     if isinstance(annotation, typing.TypeVar):
         return arguments.get(annotation, annotation)
     variables = () if isinstance(annotation, type) else getattr(annotation, "__parameters__", ())

@@ -558,7 +558,6 @@ def _annotations(cls: type) -> Mapping[str, Any]:
 
 
 def _is_class_var(annotation: Any) -> bool:
-    """Return whether an annotation is a `ClassVar`."""
     if isinstance(annotation, str):
         return annotation.partition("[")[0].rpartition(".")[2] == "ClassVar"
     return annotation is ClassVar or typing.get_origin(annotation) is ClassVar

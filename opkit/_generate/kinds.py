@@ -40,7 +40,6 @@ class RbacKind:
 
     @property
     def categories(self) -> list[str]:
-        """Return the categories in the resource's CRD."""
         return list(self.definition["spec"]["names"].get("categories") or ()) if self.definition else []
 
     @property

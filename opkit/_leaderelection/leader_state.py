@@ -54,8 +54,6 @@ def in_callers_period(function: Callable[..., Any]) -> Callable[..., Any]:
 
 
 class LeaderPhase(enum.Enum):
-    """Name the states of this process's leadership."""
-
     STANDBY = enum.auto()
     """Another process may be the leader. Only watches and caches run."""
     LEADING = enum.auto()

@@ -129,7 +129,6 @@ def replica_annotations(
     is_leaving: bool,
     address: str | None,
 ) -> dict[str, str | None]:
-    """Return the annotations that a sharded replica publishes on its own Lease."""
     return {
         LAYOUT_ANNOTATION: str(layout),
         SERVES_ANNOTATION: ",".join(sorted(serves)),
@@ -149,7 +148,6 @@ def serves_of(body: Raw | None) -> frozenset[str]:
 
 
 def acknowledged_map_of(body: Raw | None) -> str | None:
-    """Return the version of the shard map that a replica has acknowledged in its Lease."""
     return annotation_of(body, SEEN_MAP_ANNOTATION)
 
 

@@ -4,8 +4,6 @@ import enum
 
 
 class ElectionState(enum.StrEnum):
-    """Enumerate the states of a replica in an election."""
-
     STANDBY = "standby"
     """Another replica is, or may become, the leader. This replica queues no reconciles."""
     LEADING = "leading"

@@ -98,7 +98,6 @@ class TerminalMode:
         self._saved = termios.tcgetattr(_STDIN) if _is_in_foreground() else None
 
     def restore(self) -> None:
-        """Restore the saved mode."""
         if self._saved is not None and _is_in_foreground():
             with contextlib.suppress(termios.error):  # the terminal has been closed
                 termios.tcsetattr(_STDIN, termios.TCSANOW, self._saved)

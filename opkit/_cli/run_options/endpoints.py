@@ -200,7 +200,6 @@ def endpoint_options(function: Callable[..., Any]) -> Callable[..., Any]:
 
 @contextlib.contextmanager
 def _as_usage_error() -> Iterator[None]:
-    """Convert a `ValueError` into a usage error."""
     try:
         yield
     except ValueError as error:

@@ -136,7 +136,9 @@ class KopfVariables:
             folders = [str(one) for one in (Path.cwd(), *paths, *(path.parent for path in paths))]
             for name in text.split():
                 top = name.partition(".")[0]
-                if not (top and (importlib.machinery.PathFinder.find_spec(top, folders) or _is_installed(top))):
+                if not (
+                    top and (importlib.machinery.PathFinder.find_spec(top, folders) or importlib.util.find_spec(top))
+                ):
                     raise ValueError(f"names the module {name}, which does not exist; correct or unset the variable")
         return tuple(text.split())
 
@@ -153,10 +155,6 @@ class KopfVariables:
 
 def _value(variable: str) -> str:
     return os.environ.get(_PREFIX + variable, "")
-
-
-def _is_installed(module: str) -> bool:
-    return importlib.util.find_spec(module) is not None
 
 
 def _flag(text: str) -> bool:

@@ -24,8 +24,6 @@ _LOADING = 60.0
 
 
 class ChildResponse(NamedTuple):
-    """Store a child's HTTP response."""
-
     status: int
     body: bytes
 

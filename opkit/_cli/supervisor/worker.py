@@ -69,7 +69,6 @@ class WorkerInfo:
 
     @property
     def pod_identity(self) -> PodIdentity:
-        """Return this process's identity for leader election."""
         here = PodIdentity.here(port=self.port)
         return dataclasses.replace(here, pod=f"{here.pod}-{self.number}", container_id=self.instance_id)
 

@@ -125,7 +125,6 @@ class Generation:
         return list(missing_rule_messages(self.usage, rules))
 
     def rules_of(self, installation: Installation) -> _Rules:
-        """Return the operator's RBAC rules in an installation."""
         return self._rules(installation)[0]
 
     def _rules(self, installation: Installation) -> tuple[_Rules, _Rules]:

@@ -31,7 +31,6 @@ from opkit._generate.upgrades import old_installation, option_changes, retention
 
 
 def print_manifests(generation: Generation, form: str) -> None:
-    """Print the manifests as YAML or JSON."""
     manifests = generation.manifests()
     part = generation.part
     if part is Part.ALL:
@@ -105,7 +104,6 @@ def _access_notes(generation: Generation) -> Iterator[str]:
 
 
 def _webhook_changes(generation: Generation, manifests: Manifests, target: Path) -> Iterator[str]:
-    """Yield the notes on how the webhooks have changed since the manifests in `target`."""
     if generation.part.includes(Part.CRD, Part.OPERATOR):
         reported = generation.leftover_conversions()
         removed = webhook_notes.removed_conversions(folder.generated_crds(target), generation.plan)

@@ -20,7 +20,6 @@ class Reading:
 
     @functools.cached_property
     def origin(self) -> Origin:
-        """Return the origin of the whole model."""
         return read_origin(self.part, self.type, self.stored, self.snapshot, is_foreign=self.is_foreign)
 
     @functools.cached_property

@@ -56,7 +56,6 @@ def field_names(old: Schema, new: Schema) -> list[str | None]:
 
 
 def items(schema: Schema) -> Schema:
-    """Return the schema of a list's items."""
     found = dict(schema.get("items") or {})
     if schema.get(PRESERVE):
         found[PRESERVE] = True

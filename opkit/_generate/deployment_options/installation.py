@@ -69,7 +69,6 @@ class Installation:
         return value.word if isinstance(value, LeaderElectionMode) else value
 
     def with_options(self, values: Mapping[Option, Any]) -> Installation:
-        """Return a copy with these values of deployment options."""
         fields = {option.field: value for option, value in values.items() if option.field}
         fields["election"] = LeaderElectionMode(fields.get("election", self.election) or LeaderElectionMode.NONE)
         others = {option: value for option, value in values.items() if not option.field}
@@ -110,7 +109,6 @@ class Installation:
 
     @property
     def account_name(self) -> str:
-        """Return the name of the operator's ServiceAccount."""
         return self.name
 
     @property
@@ -168,7 +166,6 @@ class Installation:
 
     @property
     def is_in_kube_system(self) -> bool:
-        """Return whether the operator runs in kube-system."""
         return self.namespace == "kube-system"
 
     @property
@@ -178,7 +175,6 @@ class Installation:
 
     @property
     def is_elected(self) -> bool:
-        """Return whether leader election is enabled."""
         return self.election is not LeaderElectionMode.NONE
 
     @property

@@ -19,7 +19,6 @@ COUNT = {"type": "integer", "minimum": 0}
 
 
 def matching(pattern: str) -> Raw:
-    """Return the JSON schema of a string that matches a pattern."""
     return {"type": "string", "pattern": f"^({pattern})$"}
 
 

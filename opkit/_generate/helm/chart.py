@@ -228,7 +228,6 @@ class Chart:
 
 
 def is_generated(target: Path) -> bool:
-    """Return whether a directory has a chart from `opkit generate helm`."""
     return (target / _SCHEMA).is_file() and bool(_CHECKSUM.search(folder.read(target / _SCHEMA) or ""))
 
 

@@ -101,7 +101,6 @@ class _Release(Installation):
 
 
 def election_modes(plan: Plan, installation: Installation) -> list[LeaderElectionMode]:
-    """Return the leader election modes with which an operator can run."""
     modes = [LeaderElectionMode.NONE, LeaderElectionMode.SINGLE, LeaderElectionMode.SHARDED]
     return modes[:1] if installation.has_only_webhooks else modes[:2] if plan.kopf_handlers else modes
 

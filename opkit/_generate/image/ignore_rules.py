@@ -62,7 +62,6 @@ def ignore_file(context: Path) -> Path:
 
 
 def pattern_for(path: str) -> str:
-    """Return the pattern that matches a path."""
     escaped = re.sub(r"[*?\[\]]", r"\\\g<0>", path.replace("\\", "\0"))
     printable = "".join(character if character.isprintable() else "?" for character in escaped)
     return re.sub(r"^[#! ]| $", "?", printable)

@@ -19,7 +19,6 @@ from opkit._registry.plan.printing import short_path
 
 
 def notes(contents: Contents, dockerfile: str) -> Iterator[str]:
-    """Yield the notes on a new Dockerfile."""
     project = contents.project
     if project.file is None:
         missing = short_path(str(project.folder / REQUIREMENTS))

@@ -93,7 +93,6 @@ class Project:
 
     @property
     def layout(self) -> Layout:
-        """Return the project's layout."""
         if self.file is None:
             return Layout.HANDLERS_ONLY
         if self.file == UV_LOCK:
@@ -156,7 +155,6 @@ class Project:
 
     @property
     def uses_setuptools(self) -> bool:
-        """Return whether setuptools would build the project."""
         if self._backend:
             return self._backend.startswith("setuptools")
         # Without a build system, uv builds a project only on request.

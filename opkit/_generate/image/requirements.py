@@ -190,8 +190,6 @@ def _lines(file: Path, seen: set[Path]) -> Iterator[tuple[Path, str]]:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class LockedPackage:
-    """Describe one package of a lock file."""
-
     name: str
     version: str
     kind: str

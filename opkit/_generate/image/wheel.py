@@ -21,7 +21,6 @@ _WHEEL = "Wheel-Version: 1.0\nGenerator: opkit\nRoot-Is-Purelib: true\nTag: py3-
 
 
 def wheel_name() -> str:
-    """Return the file name of the installed opkit's wheel."""
     return f"{_stem()}-py3-none-any.whl"
 
 

@@ -69,8 +69,6 @@ class Included:
 
 
 class Manifests:
-    """Build the manifests of one operator."""
-
     def __init__(
         self, plan: Plan, installation: Installation, rules: dict[RoleScope, list[Rule]], kinds: Kinds
     ) -> None:
@@ -177,7 +175,6 @@ def _image(installation: Installation) -> Raw:
 
 
 def file_of(definition: Raw) -> str:
-    """Return the relative path of a CRD's file."""
     return f"{DEFINITIONS}/{definition['metadata']['name']}.yaml"
 
 

@@ -11,7 +11,6 @@ RBAC_API = f"{_GROUP}/v1"
 
 
 def account(installation: Installation) -> Raw:
-    """Return the operator's ServiceAccount."""
     metadata = {**installation.metadata(installation.namespace), "name": installation.account_name}
     return {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": metadata}
 

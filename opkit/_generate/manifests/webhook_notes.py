@@ -64,7 +64,6 @@ def conversion_service(crd: Raw) -> tuple[str, str] | None:
 
 
 def conversion_removal_note(name: str) -> str:
-    """Return the steps that remove the conversion webhook from a CRD."""
     # Applying the CRD would keep what another field manager has written, such as the caBundle.
     patch = {"spec": {"conversion": {"strategy": "None", "webhook": None}}}
     return (

@@ -94,7 +94,6 @@ def missing_budget_notes(installation: Installation, file: Path | None = None) -
 
 
 def deployment(installation: Installation) -> Raw:
-    """Return the operator's Deployment."""
     # If the old pod may have no leader election, it must stop first, or both would reconcile every object.
     strategy: Raw = {"type": "Recreate"}
     if installation.allows_several_pods:

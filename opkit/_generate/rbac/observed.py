@@ -41,7 +41,6 @@ def recorded_rules(
 
 
 def merged(installation: Installation, *parts: RulesByScope) -> dict[RoleScope, list[Rule]]:
-    """Merge sets of RBAC rules."""
     rules = Rules(installation)
     for part in parts:
         for scope, found in part.items():

@@ -167,7 +167,6 @@ def missing_rule_messages(usage: Usage, rules: Mapping[RoleScope, Iterable[Rule]
 
 
 def rbac_call(group: str, resource: str, verbs: Iterable[str], namespace: str | None = None) -> str:
-    """Return the `opkit.rbac` call that allows verbs on a resource."""
     words = ", ".join(f'"{verb}"' for verb in sorted(verbs))
     scope = f', namespace="{namespace}"' if namespace else ""
     return f'opkit.rbac("{rbac_name(group, resource)}", verbs=[{words}]{scope})'

@@ -135,7 +135,6 @@ class ResourceNames:
 def project_files(
     names: ResourceNames, *, typed: bool, namespaced: bool = True, opkit: OpkitSource | None = None
 ) -> dict[str, str]:
-    """Return the contents of the project's files by relative path."""
     templates = {**_read("common"), **_read("typed" if typed else "plain")}
     edits = {"- name: v1\n": f"- name: {names.version}\n", **({} if namespaced else _CLUSTER_SCOPED)}
     for pattern, replacement in edits.items():

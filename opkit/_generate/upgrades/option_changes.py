@@ -212,7 +212,6 @@ def _objects(text: str, name: str) -> list[Raw]:
 
 
 def _options_of(objects: Iterable[Raw]) -> dict[Option, Any]:
-    """Return the options that generate these objects."""
     values: dict[Option, Any] = {}
     for manifest in objects:
         if manifest["kind"] == "NetworkPolicy":

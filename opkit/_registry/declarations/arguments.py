@@ -224,5 +224,4 @@ NEED_CONTENT = frozenset({"spec", "status", "conditions", "external"})
 
 
 def names(*groups: ArgumentGroup) -> frozenset[str]:
-    """Return the names of the arguments in these groups."""
     return frozenset(one.name for one in _ALL if one.group in groups)

@@ -11,7 +11,6 @@ lazy from opkit._client.transport import kopf_adapter
 
 
 def kopf_declarations() -> list[KopfDeclaration]:
-    """Return a declaration for each handler in kopf's default registry."""
     if (kopf := imported_kopf()) is None:
         return []
     kopf_version.require_supported()

@@ -406,7 +406,6 @@ class HandlerRole(enum.Enum):
 
     @property
     def has_object(self) -> bool:
-        """Return whether this type of handler is called for a Kubernetes object."""
         return self not in (HandlerRole.POLL, HandlerRole.ACTIVITY)
 
     @property
@@ -498,7 +497,6 @@ def read_signature(
 
 
 def filter_problems(part: FunctionFilter) -> list[str]:
-    """Return the problems with a filter function's signature."""
     function, name = part.function, part.name
     call = {FilterKind.UPDATE: "(new, old)", FilterKind.DELETE: "(body) or (body, final_state_unknown)"}.get(
         part.kind, "(body)"
@@ -513,7 +511,7 @@ def filter_problems(part: FunctionFilter) -> list[str]:
     counts = {FilterKind.UPDATE: (2,), FilterKind.DELETE: (1, 2)}.get(part.kind, (1,))
     if any(_binds(signature, count) for count in counts):
         return []
-    return [f"the {part.kind} filter {name}{_shown(signature)} is called as {call}"]
+    return [f"the {part.kind} filter {name}({', '.join(signature.parameters)}) is called as {call}"]
 
 
 def is_async(function: Any) -> bool:
@@ -753,7 +751,3 @@ def _binds(signature: inspect.Signature, count: int) -> bool:
     except TypeError:
         return False
     return True
-
-
-def _shown(signature: inspect.Signature) -> str:
-    return f"({', '.join(signature.parameters)})"

@@ -22,7 +22,6 @@ def attributes_of(nodes: list[ast.AST], variable: str) -> list[str]:
 
 
 def is_variable(node: ast.AST, variable: str) -> bool:
-    """Return whether a node is the variable itself."""
     return isinstance(node, ast.Name) and node.id == variable
 
 

@@ -10,7 +10,6 @@ UNKNOWN_FIELD = (
 
 
 def declared_fields(resource: ResourcePlan) -> list[str]:
-    """Return the fields that the option `external_fields` names."""
     return [field for controller in resource.controllers for field in controller.external_fields or ()]
 
 

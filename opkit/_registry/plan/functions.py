@@ -120,7 +120,6 @@ def _named_by(declaration: Declaration) -> Any:
 
 
 def _typed_problems(signature: Signature, declaration: Declaration) -> Iterator[str]:
-    """Yield the problems with a handler's typed parameters."""
     if not signature.typed:
         return
     name = function_name(declaration.function)
@@ -151,7 +150,6 @@ def _shown(type_: Any) -> str:
 
 
 def compile_when(declaration: ResourceDeclaration, problems: Problems) -> Filter | None:
-    """Compile a decorator's `when=` condition."""
     chooser = chooser_for(declaration, problems, declaration.resource)
     return _compile_filter(declaration.when, FilterKind.GENERIC, "when", chooser)
 
@@ -197,7 +195,6 @@ def _compile_options(given: Mapping[str, Any], chooser: ModelChooser) -> Filters
 
 
 def declared_filter(declaration: FilterDeclaration, problems: Problems) -> Filters:
-    """Compile a filter that was registered for a resource."""
     kind = declaration.kind
     chooser = chooser_for(declaration, problems, declaration.resource)
     return Filters(**{kind.value: _compile_filter(declaration.function, kind, f"@opkit.filter.{kind}", chooser)})

@@ -59,8 +59,6 @@ def globals_of(function: Any) -> dict[str, Any]:
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
 class Finalizer:
-    """Describe a finalizer and its cleanup handler."""
-
     name: str
     handler: Handler
     when: Filter | None = None
@@ -161,7 +159,6 @@ class ControllerPlan:
 
     @property
     def owns(self) -> tuple[ResourceSelector, ...]:
-        """Return the resources that the option `owns` names."""
         return tuple(dict.fromkeys(one.resource for one in self.owned))
 
 
@@ -227,7 +224,6 @@ class ResourcePlan:
 
     @property
     def external_handlers(self) -> list[Handler]:
-        """Return the handlers that ask for the `external` argument."""
         handlers = [one for controller in self.controllers for one in (controller.reconcile, controller.on_invalid)]
         handlers += [finalizer.handler for finalizer in self.finalizers]
         return [one for one in handlers if one is not None and "external" in one.arguments]
@@ -297,7 +293,6 @@ class KopfHandler:
 
     @property
     def needs_watch(self) -> bool:
-        """Return whether kopf watches the handler's resources."""
         return bool(self.target) and not self.is_webhook
 
 
@@ -325,7 +320,6 @@ class AdmissionWebhook:
 
     @property
     def path(self) -> str:
-        """Return the URL path at which the webhook is served."""
         return f"/{self.kind}/{self.name}"
 
 
@@ -340,8 +334,6 @@ class Converter:
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
 class ConversionWebhook:
-    """Describe the conversion functions of one CRD."""
-
     group: str
     plural: str
     converters: tuple[Converter, ...]
@@ -355,12 +347,10 @@ class ConversionWebhook:
 
     @property
     def path(self) -> str:
-        """Return the URL path at which the webhook is served."""
         return f"/convert/{self.name}"
 
     @property
     def versions(self) -> list[str]:
-        """Return the API versions that the functions name."""
         return list(dict.fromkeys(version for one in self.converters for version in (one.source, one.target)))
 
     def route(self, source: str, target: str) -> tuple[Converter, ...] | None:

@@ -102,11 +102,9 @@ def singular_of(plural: str) -> str:
 
 
 def _singulars(name: str) -> set[str]:
-    """Return the possible singulars of a name."""
     return {name.removesuffix(plural) + singular for plural, singular in _ENDINGS if name.endswith(plural)}
 
 
 def _plurals(name: str) -> set[str]:
-    """Return the possible plurals of a name."""
     endings = [(plural, singular) for plural, singular in _ENDINGS if singular and name.endswith(singular)]
     return {f"{name}s", f"{name}es", *(name.removesuffix(singular) + plural for plural, singular in endings)}

@@ -261,17 +261,14 @@ def _conversion_names(declaration: ConvertDeclaration) -> tuple[str, str, str, s
     if words and not (len(words) == 1 and isinstance(words[0], type)):
         names.add(_crd_name(words))
     if len(names) > 1:
-        raise ValueError(f"a conversion stays within one resource, but this names {' and '.join(map(_shown, names))}")
+        shown = " and ".join(f"{plural}.{group}" for group, plural in names)
+        raise ValueError(f"a conversion stays within one resource, but this names {shown}")
     if not names or None in ends:
         raise TypeError(f"@opkit.convert needs the group, the plural and both versions, as in {_CONVERT_EXAMPLE}")
     source, target = _version(ends[0], "from_"), _version(ends[1], "to")
     if source == target:
         raise ValueError(f"from_ and to are both {source}; name two different versions")
     return (*names.pop(), source, target)
-
-
-def _shown(name: tuple[str, str]) -> str:
-    return f"{name[1]}.{name[0]}"
 
 
 def _crd_name(words: tuple[Any, ...]) -> tuple[str, str]:

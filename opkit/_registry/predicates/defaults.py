@@ -65,7 +65,6 @@ def ignored_parts(new: Raw, old: Raw) -> tuple[str, ...]:
 
 
 def advances_deletion(new: Raw, old: Raw) -> bool:
-    """Return whether an update starts or advances an object's deletion."""
     now, before = metadata(new), metadata(old)
     return bool(now.get("deletionTimestamp")) and _deletion(now) != _deletion(before)
 

@@ -123,8 +123,6 @@ class Filter(abc.ABC):
 
 
 class FunctionFilter(Filter):
-    """Wrap a single function as a filter."""
-
     __slots__ = ("_takes", "function", "name")
 
     def __init__(self, kind: FilterKind, function: Callable[..., Any]) -> None:

@@ -60,7 +60,6 @@ class KopfState:
         return annotations, self._finalizer in finalizers(raw), [value_at(raw, field) for field in self._fields]
 
     def without_state(self, raw: Raw) -> Raw:
-        """Return an object without kopf's state."""
         meta = {key: value for key, value in metadata(raw).items() if key not in _DERIVED}
         meta["annotations"] = {key: text for key, text in _annotations(raw).items() if not self._owns(key, text)}
         meta["finalizers"] = [name for name in finalizers(raw) if name != self._finalizer]

@@ -148,7 +148,6 @@ def _parameters(parts: re.Match[str]) -> dict[str, str]:
 
 
 def _host_and_port(text: str) -> dict[str, str]:
-    """Return the parameters `host` and `port` for a URL's list of addresses."""
     hosts = []
     ports = []
     for address in text.split(","):
