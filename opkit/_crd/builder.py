@@ -8,10 +8,10 @@ from typing import Any
 from opkit._core.api.body import clone
 from opkit._crd import models
 from opkit._crd.columns import Column, Scale
-from opkit._crd.json_schemas import json_schema
 from opkit._crd.markers import PRESERVE, RULES, name_schema_of, rules_of
 from opkit._crd.objects import Object, ObjectField, is_model
-from opkit._crd.structural import StructuralSchema, unbounded_rules
+from opkit._crd.schemas.json_schemas import json_schema
+from opkit._crd.schemas.structural import StructuralSchema, unbounded_rules
 
 _METADATA = {
     "apiVersion": {"type": "string"},

@@ -10,7 +10,7 @@ import pydantic
 from opkit._core.api.body import Raw
 from opkit._core.api.patches import same
 from opkit._crd import models
-from opkit._crd.structural import Schema, field_schema, schema_of
+from opkit._crd.schemas.structural import Schema, field_schema, schema_of
 
 
 def erased_by_defaults(stored: Any, patch: Any, model: Any, *, is_dump: bool = False) -> list[str]:

@@ -16,9 +16,9 @@ from pydantic_core import ErrorDetails, SchemaValidator, core_schema
 
 from opkit._core.api.body import clone
 from opkit._crd import models
-from opkit._crd.json_schemas import read_as
 from opkit._crd.models import adapter
-from opkit._crd.structural import Schema, field_schema, schema_of
+from opkit._crd.schemas.json_schemas import read_as
+from opkit._crd.schemas.structural import Schema, field_schema, schema_of
 
 Path = tuple[int | str, ...]
 

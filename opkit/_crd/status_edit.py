@@ -13,8 +13,8 @@ from opkit._core.api.patch_fields import Path, fields_of, value_at
 from opkit._core.api.patches import same
 from opkit._crd import models
 from opkit._crd.changes import replacement_value, replaces_containers, with_containers
+from opkit._crd.schemas.structural import Schema, field_schema, schema_of
 from opkit._crd.status import read_status
-from opkit._crd.structural import Schema, field_schema, schema_of
 from opkit._crd.write_back.merge import Merge
 from opkit._crd.write_back.readings import ObjectReadings, Reading
 from opkit._crd.write_back.snapshots import take_snapshot

@@ -26,7 +26,7 @@ from opkit._registry.plan.parts import (
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.printing import short_path
 from opkit._registry.plan.webhook_manifests import is_satisfiable
-lazy from opkit._crd.health import version_gaps
+lazy from opkit._crd.schemas.health import version_gaps
 
 _NEVER = "is never called"
 

@@ -10,7 +10,7 @@ from typing import Any
 
 from opkit._crd import models
 from opkit._crd.salvage import salvage
-from opkit._crd.structural import Schema, field_schema, schema_of
+from opkit._crd.schemas.structural import Schema, field_schema, schema_of
 from opkit._crd.write_back.snapshots import Leaves, Path, Snapshot, walk_leaves
 
 

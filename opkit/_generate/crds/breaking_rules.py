@@ -9,8 +9,8 @@ from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
 from opkit._apiserver.schemas.cel_rules import escape, is_transition_rule
-from opkit._crd.health import declared_rule
 from opkit._crd.markers import LIST_KEYS, LIST_TYPE, RULES
+from opkit._crd.schemas.health import declared_rule
 from opkit._crd.status import DEFAULT_STATUS
 from opkit._generate.crds import stored_values as stored
 from opkit._generate.crds.stored_values import Schema

@@ -6,7 +6,7 @@ import zlib
 from collections.abc import Iterable, Iterator, Mapping
 
 from opkit._core.api.body import Raw
-from opkit._crd.sizes import CLIENT_SIDE_LIMIT, KIB, size_of
+from opkit._crd.schemas.sizes import CLIENT_SIDE_LIMIT, KIB, size_of
 
 # --force-conflicts takes a CRD over from a client-side apply. For kubectl's own field manager, Kubernetes 1.20 would
 # still update the annotation that such an apply has left, and fail.

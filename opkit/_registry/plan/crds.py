@@ -7,15 +7,17 @@ from typing import Any
 
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.api.watch import Watch
-from opkit._crd import placeholders, sizes
+from opkit._crd import placeholders
 from opkit._crd.objects import Object
+from opkit._crd.schemas import sizes
 from opkit._kubemodel.builtin_resources import BUILTIN_RESOURCES, is_builtin
 from opkit._registry.declarations.declarations import ClassDeclaration, Declaration, Problems
 from opkit._registry.plan import options
 from opkit._registry.plan.parts import ResourcePlan
-lazy from opkit._crd import builder, health
+lazy from opkit._crd import builder
 lazy from opkit._crd.builder import CrdNames
 lazy from opkit._crd.columns import Column, Scale
+lazy from opkit._crd.schemas import health
 
 # The options that only a generated CRD can honor, with their defaults.
 _CRD_OPTIONS = {"columns": False, "deprecated": False, "selectable": False, "served": True}

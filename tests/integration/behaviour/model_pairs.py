@@ -12,8 +12,8 @@ from pydantic import ConfigDict, Field, create_model
 
 from opkit import schema as markers
 from opkit._apiserver.schemas.schema import Schema
-from opkit._crd.json_schemas import json_schema
-from opkit._crd.structural import StructuralSchema
+from opkit._crd.schemas.json_schemas import json_schema
+from opkit._crd.schemas.structural import StructuralSchema
 
 NAMES = ("a", "b", "c")
 LEAVES = {

@@ -6,7 +6,7 @@ import random
 import pytest
 import yaml
 
-from opkit._crd import sizes
+from opkit._crd.schemas import sizes
 from opkit._generate.crds import crd_sizes
 from tests.unit.cli.test_generate import TYPED
 

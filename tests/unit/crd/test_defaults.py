@@ -13,8 +13,8 @@ import pydantic
 import pytest
 from pydantic import BaseModel, Field, SecretBytes, SecretStr
 
-from opkit._crd.json_schemas import json_schema
-from opkit._crd.structural import StructuralSchema
+from opkit._crd.schemas.json_schemas import json_schema
+from opkit._crd.schemas.structural import StructuralSchema
 
 PORTS = [80, 443]
 NUMBERS = itertools.count()

@@ -15,8 +15,8 @@ from pydantic.alias_generators import to_camel
 
 from opkit import schema
 from opkit._crd.changes import changes
-from opkit._crd.json_schemas import json_schema
-from opkit._crd.structural import StructuralSchema, unbounded_rules
+from opkit._crd.schemas.json_schemas import json_schema
+from opkit._crd.schemas.structural import StructuralSchema, unbounded_rules
 
 INTEGER = {"format": "int64", "type": "integer"}
 TEXT = {"type": "string"}

@@ -8,7 +8,7 @@ import pytest
 from pydantic import UUID4, ConfigDict, Field, SecretStr, create_model
 
 from opkit import schema
-from opkit._crd.structural import schema_of
+from opkit._crd.schemas.structural import schema_of
 from opkit._generate.crds.breaking import breaking_changes
 
 from .test_breaking import DROPPED, INVALID, UNKNOWN_DROPPED, definition, version

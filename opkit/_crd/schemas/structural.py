@@ -9,16 +9,6 @@ import re
 from collections.abc import Hashable, Iterator, Sequence
 from typing import Any
 
-from opkit._crd.json_schemas import (
-    KEY_DEFAULT,
-    LIBRARY_FIELD,
-    LIBRARY_MODEL,
-    NOTE,
-    PROBLEM,
-    VALUE_CHECKS,
-    is_valid_re2,
-    json_schema,
-)
 from opkit._crd.markers import (
     ATOMIC,
     EMBEDDED,
@@ -30,6 +20,16 @@ from opkit._crd.markers import (
     NULLABLE,
     PRESERVE,
     RULES,
+)
+from opkit._crd.schemas.json_schemas import (
+    KEY_DEFAULT,
+    LIBRARY_FIELD,
+    LIBRARY_MODEL,
+    NOTE,
+    PROBLEM,
+    VALUE_CHECKS,
+    is_valid_re2,
+    json_schema,
 )
 from opkit._crd.type_caches import cached_by_type
 

@@ -10,8 +10,9 @@ from opkit._core.api.health import NOT_OBSERVED, OBSERVED_GENERATION, READY, STA
 from opkit._crd import markers
 from opkit._crd.columns import Column, column
 from opkit._crd.markers import INT_OR_STRING, PRESERVE, RULES
-lazy from opkit._crd import models, structural
-lazy from opkit._crd.structural import Schema, StructuralSchema
+lazy from opkit._crd import models
+lazy from opkit._crd.schemas import structural
+lazy from opkit._crd.schemas.structural import Schema, StructuralSchema
 
 Gap = tuple[str, str]
 """A cause and its fix."""
