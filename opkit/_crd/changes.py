@@ -9,9 +9,9 @@ import pydantic
 from opkit._core.api.body import clone
 from opkit._core.api.patches import combined, same
 from opkit._crd import models
+from opkit._crd.health_status import validate_status
 from opkit._crd.markers import CONDITIONS
 from opkit._crd.salvage import salvage
-from opkit._crd.schemas.health import validate_status
 from opkit._crd.schemas.json_schemas import json_schema
 from opkit._crd.schemas.structural import field_schema, schema_of
 from opkit._crd.type_caches import cached_by_type

@@ -7,7 +7,7 @@ from opkit._core.api.body import Raw, metadata
 from opkit._core.api.health import NOT_OBSERVED, OBSERVED_GENERATION
 from opkit._core.bounded_dict import BoundedDict
 from opkit._core.reconcile.report import object_reference
-from opkit._crd.schemas.health import HEALTH_FIELDS, validate_status
+from opkit._crd.health_status import HEALTH_FIELDS, validate_status
 from opkit._logging import get_logger
 from opkit._redaction.inputs import repeated_inputs, with_inputs
 from opkit.errors import InvalidObject

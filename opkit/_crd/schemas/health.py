@@ -1,17 +1,13 @@
 """Add the status fields and printer columns of `health=True` to a generated CRD, and find what another one lacks."""
 
-import contextlib
 import re
 from collections.abc import Iterator, Sequence
-from typing import Any
 
 from opkit._core.api.body import Raw
 from opkit._core.api.health import NOT_OBSERVED, OBSERVED_GENERATION, READY, STALLED
 from opkit._crd import markers
 from opkit._crd.columns import Column, column
 from opkit._crd.markers import INT_OR_STRING, PRESERVE, RULES
-lazy from opkit._crd import models
-lazy from opkit._crd.schemas import structural
 lazy from opkit._crd.schemas.structural import Schema, StructuralSchema
 
 Gap = tuple[str, str]
@@ -51,9 +47,6 @@ _CEL_KEYWORDS = frozenset({
 _IS_WRITTEN = r"has\([.\w]+\)(?: \|\| has\([.\w]+\))*"
 _STATUS_RULE = re.compile(rf"\A!\({_IS_WRITTEN}\) \|\| \((.*)\)\Z", re.DOTALL)
 _HAS_STATUS = re.compile(rf"\((has\(\s*\w+\.status\s*\)) && \({_IS_WRITTEN}\)\)")
-
-
-HEALTH_FIELDS = frozenset({"conditions", OBSERVED_GENERATION})
 
 
 def version_gaps(version: Raw) -> Iterator[Gap]:
@@ -243,17 +236,3 @@ def _has_cel_type(field: Raw) -> bool:
 
 def _cel_name(name: str) -> str:
     return f"__{name}__" if name in _CEL_KEYWORDS else re.sub(r"__|[-./]", lambda match: _CEL_ESCAPES[match[0]], name)
-
-
-def validate_status(type_: Any, status: Any) -> Any:
-    """Validate a status as a type that may forbid the health fields as extra ones. Raises `ModelValidationError`."""
-    undeclared: frozenset[str] = frozenset()
-    try:
-        return models.read(type_, status, "status")
-    except models.ModelValidationError:
-        if isinstance(status, dict) and OBSERVED_GENERATION in status:
-            with contextlib.suppress(Exception):  # a user's type may have no schema
-                undeclared = HEALTH_FIELDS.difference(structural.schema_of(type_).get("properties", HEALTH_FIELDS))
-        if not undeclared:
-            raise
-    return models.read(type_, {key: value for key, value in status.items() if key not in undeclared}, "status")
