@@ -15,22 +15,19 @@ from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource
 from opkit._kubemodel.field_sets import FieldPath
 from opkit._logging import get_logger
-from opkit._runtime.apply.creators import without_creators
-from opkit._runtime.apply.no_op_applies import kind_model
-from opkit._runtime.apply.request import ApplyRequest
-from opkit._runtime.apply.restorers import restorers_of, updaters_of, without_restorers
-from opkit._runtime.apply.stored import write_managed_fields
+from opkit._runtime.apply.predecessors import restorers_of, updaters_of, without_creators, without_restorers
+from opkit._runtime.apply.request import ApplyRequest, write_managed_fields
 from opkit._runtime.writer.field_managers import (
     field_manager,
     former_managers,
     is_only_applied_by,
-    is_only_writer,
     may_be_former,
     transferred,
     with_sole_owner,
 )
 from opkit._runtime.writer.outages import Outages
 from opkit.errors import ApiError, Forbidden, NotFound
+lazy from opkit._runtime.apply.apply_comparison import KindModel
 
 logger = get_logger("opkit.objects")
 
@@ -44,15 +41,12 @@ class ManagerMigration:
     def __init__(self, cluster: ClusterApi, operator: str = "", controllers: Iterable[str] = ()) -> None:
         self._cluster = cluster
         self._operator = operator
-        self._current = {field_manager(operator, name) for name in controllers}
+        self.current = {field_manager(operator, name) for name in controllers}
+        """The field managers in use, which must not be mistaken for former ones."""
         self._schema_outages = Outages()
         self._reported: set[str] = set()
         self._taken: collections.OrderedDict[tuple[str, str], float] = collections.OrderedDict()
         """By child UID and field manager: when the manager last took the child's fields from an earlier name."""
-
-    def note_manager(self, manager: str) -> None:
-        """Record that a field manager is in use, so that it is not mistaken for a former one."""
-        self._current.add(manager)
 
     def forget(self, uid: str, manager: str) -> None:
         """Forget the takeover of a deleted child's fields."""
@@ -61,17 +55,15 @@ class ManagerMigration:
     def has_former_manager(self, body: Raw, handled: str | None, entries: list[Raw]) -> bool:
         """Return whether an apply would take over fields from a former field manager in these `managedFields`."""
         live = {"metadata": {"managedFields": entries}}
-        return handled is not None and any(former_managers(live, body, handled, self._operator, self._current).values())
+        return handled is not None and any(former_managers(live, body, handled, self._operator, self.current).values())
 
     def may_have_former_manager(self, entries: list[Raw]) -> bool:
         """Return `False` if `has_former_manager` is false for any apply to an object with these `managedFields`."""
-        return any(may_be_former(str(entry.get("manager")), self._operator, self._current) for entry in entries)
+        return any(may_be_former(str(entry.get("manager")), self._operator, self.current) for entry in entries)
 
     def has_co_owner(self, request: ApplyRequest, entries: list[Raw]) -> bool:
         """Return whether a child's creator or restorer shares fields with the applier in these `managedFields`."""
         live = {"metadata": {"managedFields": entries}}
-        if is_only_writer(live, request.manager):
-            return False
         restorers = restorers_of(live, request.body, request.manager, self._operator)
         return bool(restorers) or self._without_creators(request, live) is not None
 
@@ -79,18 +71,16 @@ class ManagerMigration:
         """Take these fields from all other managers. Return whether the child has changed since it was read."""
         shared = [path for path in paths if not is_only_applied_by(live, path, request.manager)]
         if shared:
-            await write_managed_fields(self._cluster, request, live, with_sole_owner(live, shared, request.manager))
+            await write_managed_fields(request, live, with_sole_owner(live, shared, request.manager))
         return bool(shared)
 
     async def from_predecessors(self, request: ApplyRequest, live: Raw, *, has_adopted: bool) -> bool:
         """Take a child's fields from those who wrote it before. Return whether it has changed since it was read."""
-        if is_only_writer(live, request.manager):
-            return False
         if await self._from_former_managers(request, live) or await self._from_restorers(request, live, has_adopted):
             return True
         if (entries := self._without_creators(request, live)) is None:
             return False
-        if await write_managed_fields(self._cluster, request, live, entries):
+        if await write_managed_fields(request, live, entries):
             what = (live.get("kind"), reference(live), request.manager)
             logger.info("%s %s: %s has taken over from the field manager that created it.", *what)
         return True
@@ -98,16 +88,16 @@ class ManagerMigration:
     async def _from_restorers(self, request: ApplyRequest, live: Raw, has_adopted: bool) -> bool:
         restorers = restorers_of(live, request.body, request.manager, self._operator)
         if has_adopted:  # it may be a restored child without marks, as from `cluster.apply`
-            restorers |= updaters_of(live) - self._current
+            restorers |= updaters_of(live) - self.current
         if not restorers:
             return False
-        model = kind_model(request.resource)
+        model = KindModel(request.resource)
         if model.needs_schema:
             # A later run could not tell that the child was adopted, and would take no fields at all.
-            model = kind_model(request.resource, await self._read_schema(request.resource, may_wait=not has_adopted))
+            model = KindModel(request.resource, await self._read_schema(request.resource, may_wait=not has_adopted))
         entries = without_restorers(live, request.body, request.manager, restorers, model.with_defaults)
         if entries is not None:
-            await write_managed_fields(self._cluster, request, live, entries)
+            await write_managed_fields(request, live, entries)
         return entries is not None
 
     async def _read_schema(self, resource: Resource, *, may_wait: bool) -> Raw | None:
@@ -126,7 +116,7 @@ class ManagerMigration:
 
     def _without_creators(self, request: ApplyRequest, live: Raw) -> list[Raw] | None:
         def is_ours(name: str) -> bool:
-            is_former = request.handled is not None and may_be_former(name, self._operator, self._current)
+            is_former = request.handled is not None and may_be_former(name, self._operator, self.current)
             return is_former or name == request.manager
 
         # In these kinds, a field that was never applied may be a generated password, or immutable.
@@ -139,7 +129,7 @@ class ManagerMigration:
         if request.handled is None or not request.controls(live):
             return False
         manager = request.manager
-        candidates = former_managers(live, request.body, request.handled, self._operator, self._current)
+        candidates = former_managers(live, request.body, request.handled, self._operator, self.current)
         former = [name for name, is_ours in candidates.items() if is_ours]
         for name in sorted(candidates.keys() - former - self._reported):
             self._reported.add(name)
@@ -164,7 +154,7 @@ class ManagerMigration:
                 *what,
             )
             return False
-        if await write_managed_fields(self._cluster, request, live, transferred(live, former, manager)):
+        if await write_managed_fields(request, live, transferred(live, former, manager)):
             self._taken[meta["uid"], manager] = now
             logger.info("%s %s: moved the fields of the former field manager %s to %s.", *what, manager)
         return True

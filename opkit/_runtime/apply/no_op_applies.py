@@ -80,7 +80,7 @@ class OwnedCache:
             self._models, self._expires = {}, None
         # Resources are equal even if their CRD has gained or lost the status subresource.
         if (model := self._models.get(resource)) is None or model.resource.subresources != resource.subresources:
-            model = self._models[resource] = kind_model(resource)
+            model = self._models[resource] = KindModel(resource)
         return model
 
     async def fetch_model(self, resource: Resource) -> bool:
@@ -90,7 +90,7 @@ class OwnedCache:
                 self._expires = asyncio.get_running_loop().time() + _SCHEMA_LIFETIME
                 try:
                     if (schema := await self._cluster.schema(resource)) is not None:
-                        self._models[resource] = kind_model(resource, schema)
+                        self._models[resource] = KindModel(resource, schema)
                 except ApiError as error:
                     logger.debug("Can't read the schema of %s, so fewer applies are skipped: %s", resource, error)
             return not self.model(resource).needs_schema
@@ -152,8 +152,3 @@ def fields_of(entries: list[Raw], manager: str, resource: Resource) -> Fields | 
             others = [field_sets.tree_of(other) for other in entries if other is not entry]
             return Fields(field_sets.tree_of(entry), others)
     return None
-
-
-def kind_model(resource: Resource, schema: Raw | None = None) -> KindModel:
-    """Return the merge rules and defaults of a kind."""
-    return KindModel(resource, schema)

@@ -4,18 +4,17 @@ import dataclasses
 from collections.abc import Callable, Iterator
 
 from opkit._core.api.body import Raw, identity, is_deleting, metadata
-from opkit._core.api.marks import PARTS
+from opkit._core.api.marks import KEEP_ANNOTATION, PARTS
 from opkit._core.api.protocol import ClusterApi, is_optional_request
 from opkit._core.api.resource import TrackedResource
+from opkit._core.api.tool_marks import LEFT_OUT
 from opkit._core.reconcile.triggers import Trigger
 from opkit._core.safe_text import escape_line
 from opkit._logging import get_logger
 from opkit._runtime.cache.freshness import UNKNOWN
 from opkit._runtime.cache.store import Change, ChangeType, Store
-from opkit._runtime.children.keeping import is_on_record, may_be_at_risk, needed_changes, owners_of, presumed_owner
-from opkit._runtime.children.marks import Marks, read_marks
+from opkit._runtime.children.marks import HELM_POLICY_ANNOTATION, Marks, is_retained_by_policy, read_marks
 from opkit._runtime.children.reports import describe
-from opkit._runtime.children.retention import is_retained_by_policy
 from opkit._runtime.children.state import ChildrenState
 from opkit._runtime.resource.selection import ControllerSelector
 from opkit._runtime.writer.writer import Writer, version_of
@@ -23,6 +22,7 @@ from opkit._workqueue.coordinator import ControllerQueue, Coordinator
 from opkit._workqueue.queue import InMemoryQueue
 from opkit._workqueue.requests import RESYNC_ONLY, Request
 from opkit.errors import ApiError, Conflict, Forbidden, NotFound
+lazy from opkit._runtime.children.keeping import is_on_record, needed_changes, owners_of, presumed_owner
 
 logger = get_logger("opkit.objects")
 
@@ -39,6 +39,17 @@ _PERIOD = 60.0
 
 # Seconds until the first retry. The delay doubles up to the period.
 _FIRST_RETRY = 0.1
+
+_SIGNS = (("annotations", KEEP_ANNOTATION), ("annotations", HELM_POLICY_ANNOTATION), *LEFT_OUT)
+
+
+def _may_be_at_risk(child: Raw) -> bool:
+    """Return `False` for an ordinary child. This runs for each event."""
+    meta = child["metadata"]
+    for part, key in _SIGNS:
+        if key in (meta.get(part) or ()):
+            return True
+    return "finalizers" in meta or "ownerReferences" not in meta
 
 
 @dataclasses.dataclass(eq=False, slots=True)
@@ -69,7 +80,7 @@ class Keeper:
             self._without_owner.pop(change.uid, None)
             self._declined.pop(change.uid, None)
             self._patched.pop(change.uid, None)
-        elif may_be_at_risk(change.body):
+        elif _may_be_at_risk(change.body):
             self._check(change.uid)
 
     def on_owners_listed(self, namespace: str | None) -> None:
@@ -103,7 +114,7 @@ class Keeper:
 
     def _proposed(self, uid: str) -> list[Raw]:
         """Return the changes that a cached child seems to need."""
-        if (child := self.store.get(uid)) is None or not may_be_at_risk(child):
+        if (child := self.store.get(uid)) is None or not _may_be_at_risk(child):
             return []
         proposed = []
         for named, cached in self._owners(child):

@@ -4,7 +4,7 @@ from opkit._core.api.body import Raw, identity, is_deleting, metadata
 from opkit._core.api.marks import KEEP_ANNOTATION, OWNER_KIND_ANNOTATION, OWNER_LABEL, PROVENANCE_ANNOTATION
 from opkit._core.api.owner_references import qualified_kind, references_of
 from opkit._core.api.resource import Resource
-from opkit._core.api.tool_marks import APPLY_SET_LABEL, LEFT_OUT
+from opkit._core.api.tool_marks import APPLY_SET_LABEL
 from opkit._runtime.children.decisions import PruneAction
 from opkit._runtime.children.inherited import with_repairs
 from opkit._runtime.children.marks import (
@@ -17,20 +17,8 @@ from opkit._runtime.children.marks import (
     recorded_owner,
 )
 from opkit._runtime.children.ownership import detaching_changes
-from opkit._runtime.children.retention import HELM_POLICY_ANNOTATION
 from opkit._runtime.children.state import ChildrenState
 from opkit._runtime.writer.field_managers import applied_by, managers_of, owner_path
-
-_SIGNS = (("annotations", KEEP_ANNOTATION), ("annotations", HELM_POLICY_ANNOTATION), *LEFT_OUT)
-
-
-def may_be_at_risk(child: Raw) -> bool:
-    """Return `False` for an ordinary child. This runs for each event."""
-    meta = child["metadata"]
-    for part, key in _SIGNS:
-        if key in (meta.get(part) or ()):
-            return True
-    return "finalizers" in meta or "ownerReferences" not in meta
 
 
 def owners_of(child: Raw, operator: str, resource: Resource) -> list[Raw]:

@@ -11,7 +11,7 @@ import re
 from typing import NamedTuple
 
 from opkit._core.api.body import Raw, identity, metadata, reference
-from opkit._core.api.children import annotation_of, group_of, installation_of, labeled_owner_of
+from opkit._core.api.children import DATA_KINDS, annotation_of, group_of, installation_of, labeled_owner_of
 from opkit._core.api.marks import (
     GROUP_LABEL,
     INSTALLATION_LABEL,
@@ -22,7 +22,7 @@ from opkit._core.api.marks import (
 from opkit._core.api.owner_references import controller_of, has_same_name, qualified_kind, reference_to, references_of
 from opkit._core.api.resource import Resource
 from opkit._kubemodel import field_sets
-from opkit._runtime.apply.restorers import PROVENANCE_PATH
+from opkit._runtime.apply.predecessors import PROVENANCE_PATH
 from opkit._runtime.writer.field_managers import (
     applied_by,
     managers_of,
@@ -36,6 +36,8 @@ RETAINED = "retained"
 RELEASED = "released"
 KEPT = "true"
 """A value of `opkit/keep` that no handler can undo, unlike the two above."""
+
+HELM_POLICY_ANNOTATION = "helm.sh/resource-policy"
 
 
 class Relation(enum.Enum):
@@ -277,3 +279,14 @@ def _relation_of_group_label(marks: Marks, live: Raw, owner: Raw) -> Relation:
     # Nothing else tells a released child from an orphan of an earlier owner.
     is_older = (metadata(live).get("creationTimestamp") or "") < (metadata(owner).get("creationTimestamp") or "")
     return Relation.PREDECESSOR if is_older else Relation.OWNER
+
+
+def has_keep_policy(raw: Raw) -> bool:
+    """Return whether Helm would keep an object. `helm uninstall` ignores the value's case and surrounding spaces."""
+    policy = annotation_of(raw, HELM_POLICY_ANNOTATION)
+    return isinstance(policy, str) and policy.strip().lower() == "keep"
+
+
+def is_retained_by_policy(resource: Resource, child: Raw, owner: Raw) -> bool:
+    """Return whether a child's resource policy retains it. A copy of the owner's must not keep a revoked binding."""
+    return has_keep_policy(child) and (resource.kind_key in DATA_KINDS or not has_keep_policy(owner))

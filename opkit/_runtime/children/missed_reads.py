@@ -5,6 +5,7 @@ The handler may have generated a new password for it. The cache can lack a child
 begun, and can't tell from a cached body whether every child is the owner's.
 """
 
+import dataclasses
 from collections.abc import Callable, Collection, Iterable
 from typing import NamedTuple
 
@@ -22,29 +23,29 @@ class Read(NamedTuple):
     repeat: Callable[[], Iterable[Raw]]
 
 
+@dataclasses.dataclass(eq=False, slots=True)
 class MissedReads:
     """Compare the reads of one reconcile with the children that its applies find on the API server."""
 
-    def __init__(self, show: Callable[[Resource, Raw], None]) -> None:
-        """Create the record. `show` makes an object known to `secondary()`."""
-        self._show = show
-        self._reads: dict[str | None, list[Read]] = {}
-        self.written: set[str] = set()
-        """The UIDs of the objects that the handler has written, and so knows of."""
+    show: Callable[[Resource, Raw], None]
+    """A function that makes an object known to `secondary()`."""
+    reads: dict[str | None, list[Read]] = dataclasses.field(default_factory=dict)
+    written: set[str] = dataclasses.field(default_factory=set)
+    """The UIDs of the objects that the handler has written, and so knows of."""
 
     def add(self, name: str | None, read: Read) -> None:
         """Record a read of a name or, with `None`, a list."""
-        self._reads.setdefault(name, []).append(read)
+        self.reads.setdefault(name, []).append(read)
 
     def reads_without(self, resource: Resource, child: Raw) -> list[Read]:
         """Return the reads that may have missed a child."""
-        if not self._reads or (uid := identity(child)) in self.written:
+        if not self.reads or (uid := identity(child)) in self.written:
             return []
-        reads = [*self._reads.get(metadata(child)["name"], ()), *self._reads.get(None, ())]
+        reads = [*self.reads.get(metadata(child)["name"], ()), *self.reads.get(None, ())]
         return [read for read in reads if uid not in read.found and read.kind.matches_kind(resource)]
 
     def check(self, reads: Iterable[Read], resource: Resource, child: Raw) -> None:
         """Raise `Conflict` if one of these reads returns a child now, so that the handler is called again."""
-        self._show(resource, child)
+        self.show(resource, child)
         if any(identity(found) == identity(child) for read in reads for found in read.repeat()):
             raise Conflict(f"{resource.kind} {reference(child)} exists, but secondary() did not show it to this run")

@@ -7,7 +7,7 @@ server first, and the request names the child's resource version.
 
 import dataclasses
 import math
-from collections.abc import Callable, Collection
+from collections.abc import Collection, Container
 
 from opkit._core.api.body import Raw, identity, is_deleting, metadata, reference
 from opkit._core.api.children import DATA_KINDS, obsolete_label_value
@@ -16,7 +16,8 @@ from opkit._core.api.resource import Resource
 from opkit._core.api.watch import cached_metadata
 from opkit._core.config.operator_name import is_assigned
 from opkit._logging import get_logger
-from opkit._runtime.children.cross_namespace import CrossNamespaceChildren
+from opkit._runtime.children import writes
+from opkit._runtime.children.call import ObjectCall
 from opkit._runtime.children.decisions import (
     PruneAction,
     PruneContext,
@@ -24,16 +25,14 @@ from opkit._runtime.children.decisions import (
     decide_unshared,
     is_pruned_only_in_tests,
 )
-from opkit._runtime.children.executor import Executor
-from opkit._runtime.children.failures import Failures, lacks_namespace
-from opkit._runtime.children.marks import Marks, read_marks
+from opkit._runtime.children.manifests import ChildKey, key_of
+from opkit._runtime.children.marks import Marks, is_retained_by_policy, read_marks
 from opkit._runtime.children.owner_changes import has_changed
-from opkit._runtime.children.parent import Parent
 from opkit._runtime.children.reports import describe
-from opkit._runtime.children.retention import is_retained_by_policy
 from opkit._runtime.children.state import Relabeled
 from opkit._runtime.writer.writer import ObjectGone
 from opkit.errors import ApiError, Conflict, NotFound, NotSynced, is_not_leading
+lazy from opkit._runtime.children.cross_namespace import CrossNamespaceChildren, Failures, lacks_namespace
 
 logger = get_logger("opkit.objects")
 
@@ -70,19 +69,19 @@ def _must_wait(resource: Resource, child: Raw, failures: Failures, write_errors:
 class Pruner:
     """Prune one group of an object's children."""
 
-    parent: Parent
-    executor: Executor
+    call: ObjectCall
     label: str
-    is_listed: Callable[[Resource, Raw], bool]
+    listed: Container[ChildKey]
     _referenced: dict[Resource, _Names | None] = dataclasses.field(default_factory=dict, init=False)
     """The names that the owner refers to, as collected since the last request."""
 
     async def unlisted(self) -> list[tuple[Resource, Raw]]:
         """Return the known children that the run has not listed."""
-        found = await self.parent.find(GROUP_LABEL)  # all groups, because `opkit/keep` applies to each
-        if relabeled := self.executor.state.relabeled.get(identity(self.parent.raw)):
+        # Of all groups, because `opkit/keep` applies to each.
+        found = await self.call.controller.secondaries.children(self.call.handler, self.call.raw, GROUP_LABEL)
+        if relabeled := self.call.state.relabeled.get(self.call.uid):
             found = [*((entry.resource, entry.child) for entry in relabeled.values()), *found]
-        unlisted = {identity(raw): (kind, raw) for kind, raw in found if not self.is_listed(kind, raw)}
+        unlisted = {identity(raw): (kind, raw) for kind, raw in found if key_of(kind, raw) not in self.listed}
         return sorted(unlisted.values(), key=lambda pair: (pair[0].kind_name, reference(pair[1])))
 
     async def obsolete(self) -> list[tuple[Resource, Raw]]:
@@ -109,43 +108,45 @@ class Pruner:
             error.message = f"{error.message.rstrip('. ')}. Waiting to be pruned once this succeeds: {waiting}"
 
     def _evidence(self, resource: Resource, child: Raw) -> tuple[Marks, PruneContext]:
-        state = self.executor.state
-        marks = read_marks(child, state.author.operator, self.parent.raw)
+        state = self.call.state
+        marks = read_marks(child, state.author.operator, self.call.raw)
         # No operator reconciles a terminating object, or could claim its child.
-        may_be_claimed = state.has_name_conflict or not is_deleting(self.parent.raw)
+        may_be_claimed = state.has_name_conflict or not is_deleting(self.call.raw)
         return marks, PruneContext(
             group=self.label,
             installation=state.author.installation,
-            other_controllers=self.parent.other_controllers(marks),
+            other_controllers=self.call.other_controllers(marks),
             holds_data=resource.kind_key in DATA_KINDS,
-            is_retained_by_policy=is_retained_by_policy(resource, child, self.parent.raw),
+            is_retained_by_policy=is_retained_by_policy(resource, child, self.call.raw),
             may_be_shared=state.has_default_name and may_be_claimed and not state.was_synced(child),
             is_only_operator=state.switches.is_only_operator,
-            is_exempt=is_deleting(child) or self.is_listed(resource, child),
+            is_exempt=is_deleting(child) or key_of(resource, child) in self.listed,
         )
 
-    async def prune(self, failures: Failures) -> None:
+    async def prune(self, failures: Failures | None) -> None:
         """Delete the group's unlisted children, as far as that is certainly safe. Raises `ApiError`."""
-        write_errors = list(failures.errors.values())
+        write_errors = [] if failures is None else list(failures.errors.values())
         for resource, cached in await self.unlisted():
-            if _must_wait(resource, cached, failures, write_errors):
+            if failures is not None and _must_wait(resource, cached, failures, write_errors):
                 continue
             try:
                 await self._prune_cached(resource, cached)
             except _OwnerChanged:
                 return
             except ApiError as error:
+                if failures is None:
+                    raise
                 failures.add(cached, error)
-        self.executor.state.postponed.pop((identity(self.parent.raw), self.label), None)
+        self.call.state.postponed.pop((self.call.uid, self.label), None)
 
     def _referenced_names(self, resource: Resource) -> _Names | None:
         if resource not in self._referenced:
-            self._referenced[resource] = self.parent.referenced(resource)
+            self._referenced[resource] = self.call.controller.secondaries.referenced(self.call.raw, resource)
         return self._referenced[resource]
 
     async def _prune_cached(self, resource: Resource, cached: Raw) -> None:
         """Read and prune a child if the cache proposes that, and again if it changes between the two."""
-        state = self.executor.state
+        state = self.call.state
         marks, context = self._evidence(resource, cached)
         if decide_prune(marks, context) is PruneAction.IGNORE or (names := self._referenced_names(resource)) is None:
             return
@@ -153,22 +154,22 @@ class Pruner:
         context.is_referred_to = is_referred_to
         action = decide_prune(marks, context)
         if not action.is_write or (action is PruneAction.RELABEL and state.has_name_conflict):
-            state.reports.unlisted(action, cached, marks, self.parent.raw, state.author.installation)
+            state.reports.unlisted(action, cached, marks, self.call.raw, state.author.installation)
             return
         self._referenced.clear()  # references that depend on other objects can change during a request
         for tries_left in reversed(range(_TRIES)):
             try:
-                await self._prune_live(resource, await self.executor.writer.get_live(resource, cached), is_referred_to)
+                await self._prune_live(resource, await self.call.writer.get_live(resource, cached), is_referred_to)
                 return
             except ObjectGone:
-                state.pop_relabeled(self.parent.raw, cached)
+                state.pop_relabeled(self.call.raw, cached)
                 return
             except NotFound, Conflict:
                 if not tries_left:
                     raise
 
     async def _prune_live(self, resource: Resource, live: Raw, is_referred_to: bool) -> None:
-        state = self.executor.state
+        state = self.call.state
         marks, context = self._evidence(resource, live)
         context.is_referred_to = is_referred_to
         action = decide_prune(marks, context)
@@ -185,56 +186,56 @@ class Pruner:
             if await self._relabel(resource, live, marks) > 0:
                 return
             action = unshared_action
-        await self.executor.prune(resource, live, self.parent.raw, action, marks)
-        state.pop_relabeled(self.parent.raw, live)
+        await writes.prune(self.call, resource, live, self.call.raw, action, marks)
+        state.pop_relabeled(self.call.raw, live)
         if action.is_write:
             state.synced.pop(hash(identity(live)), None)
 
     async def _check_owner(self) -> None:
         """Raise `_OwnerChanged` unless the handler saw the current object. An older one could lack a wanted child."""
-        parent = self.parent
+        call = self.call
         try:
-            live = await self.executor.writer.refresh(parent.resource, parent.raw)
+            live = await call.refresh()
         except ObjectGone:
             raise _OwnerChanged from None
-        if is_deleting(live) and await CrossNamespaceChildren(parent, self.executor).read_propagation(live) == "orphan":
+        if is_deleting(live) and await CrossNamespaceChildren(call).read_propagation(live) == "orphan":
             raise _OwnerChanged
         key = (identity(live), self.label)
-        count = self.executor.state.postponed.get(key, 0)
-        if not has_changed(parent.raw, parent.own_writes, live, postponements=count):
+        count = self.call.state.postponed.get(key, 0)
+        if not has_changed(call.raw, call.own_writes, live, postponements=count):
             return
-        self.executor.state.postponed[key] = count + 1
+        self.call.state.postponed[key] = count + 1
         logger.info("Not pruning the children of %s yet, because it has changed during the run.", reference(live))
-        parent.requeue(min(_FIRST_DELAY * 2 ** min(count, 20), _LONGEST_DELAY))
+        call.requeue(min(_FIRST_DELAY * 2 ** min(count, 20), _LONGEST_DELAY))
         raise _OwnerChanged
 
     async def _relabel(self, resource: Resource, live: Raw, marks: Marks) -> float:
         """Label a child as obsolete, and return the seconds that another operator still has to restore its label."""
-        state = self.executor.state
-        owner = self.parent.raw
+        state = self.call.state
+        owner = self.call.raw
         generation = metadata(owner).get("generation")
         if marks.group == self.label:
             if (earlier := state.pop_relabeled(owner, live)) and earlier.owner_generation == generation:
                 self._record_name_conflict(live)
                 return math.inf
-            await self.executor.patch_metadata(
-                resource, live, {"labels": {GROUP_LABEL: obsolete_label_value(self.label)}}
+            await writes.patch_metadata(
+                self.call, resource, live, {"labels": {GROUP_LABEL: obsolete_label_value(self.label)}}
             )
         children = state.relabeled.get(identity(owner), {})
         state.relabeled[identity(owner)] = children
         entry = Relabeled(resource, cached_metadata(live), state.now() + _CLAIM_PERIOD, generation)
         if (remaining := children.setdefault(identity(live), entry).due - state.now()) > 0:
-            self.parent.requeue(remaining)
+            self.call.requeue(remaining)
         return remaining
 
     def _record_name_conflict(self, live: Raw) -> None:
-        if not self.executor.state.has_name_conflict:
-            self.executor.state.has_name_conflict = True
+        if not self.call.state.has_name_conflict:
+            self.call.state.has_name_conflict = True
             logger.warning(
                 "Another operator with the default name also syncs children of %s, such as %s %s. From now on, this "
                 "process prunes only the children that it has synced itself. Give each operator its own "
                 "OPKIT_INSTALLATION, or a new one its own settings.name.",
-                reference(self.parent.raw),
+                reference(self.call.raw),
                 live.get("kind"),
                 reference(live),
             )

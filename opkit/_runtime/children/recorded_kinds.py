@@ -12,12 +12,9 @@ from collections.abc import Collection, Iterable
 from opkit._core.api.body import Raw, finalizers, identity, metadata
 from opkit._core.api.protocol import optional_request
 from opkit._core.api.resource import CRDS, Resource, ResourceSelector
+from opkit._runtime.children.call import Definitions, ObjectCall, selector_of_kind
 from opkit._runtime.children.cross_namespace import CrossNamespaceChildren
-from opkit._runtime.children.definitions import Definitions
-from opkit._runtime.children.executor import Executor
 from opkit._runtime.children.own_finalizers import finalizer_name
-from opkit._runtime.children.parent import Parent
-from opkit._runtime.children.targets import selector_of_kind
 from opkit._runtime.dynamic.kinds import DynamicKinds
 from opkit._runtime.dynamic.record import MAX_KINDS, kind_of
 from opkit._runtime.dynamic.watch import DynamicWatch, Need
@@ -28,18 +25,17 @@ from opkit.errors import ApiError, Forbidden, InvalidValue, NotFound, NotSynced
 class KindRecord:
     """Serve the `cluster.sync` calls of one handler call."""
 
-    def __init__(self, parent: Parent, dynamic: DynamicKinds, executor: Executor) -> None:
-        self._parent = parent
-        self._owner = parent.raw
+    def __init__(self, call: ObjectCall, dynamic: DynamicKinds) -> None:
+        self._call = call
+        self._owner = call.raw
         self._dynamic = dynamic
         self.covers = dynamic.covers
-        self._executor = executor
-        self._outside = CrossNamespaceChildren(parent, executor)
+        self._outside = CrossNamespaceChildren(call)
         self._types: set[tuple[str, str]] = set()
         self._changing = asyncio.Lock()
         self._listed: set[ResourceSelector] = set()
-        if parent.is_reconciling:
-            dynamic.after_success[identity(parent.raw)] = self._settle
+        if call.is_reconciling:
+            dynamic.after_success[identity(call.raw)] = self._settle
 
     async def watch_all(self, manifests: Iterable[Raw]) -> None:
         """Start the watches for unchecked manifests. Raises `ValueError` for too many, and leaves other errors."""
@@ -58,13 +54,14 @@ class KindRecord:
                 f"{MAX_KINDS}; divide them among several objects"
             )
         await self._outside.warn_without_record()
-        known, server = self._executor.state.resources, self._executor.server
+        known, server = self._call.state.resources, self._call.writer.server
         with contextlib.suppress(ApiError):
             await self.watch([known.get(one) or await server.resolve(selector_of_kind(*one)) for one in types])
 
     async def watch(self, resources: Iterable[Resource]) -> None:
         """Start the watches of these kinds, and wait briefly for their lists."""
-        namespace = None if self._parent.crosses_namespaces else metadata(self._owner).get("namespace")
+        crosses_namespaces = self._call.controller.secondaries.crosses_namespaces(self._call.handler)
+        namespace = None if crosses_namespaces else metadata(self._owner).get("namespace")
         watches = [self._dynamic.watch_of(kind_of(one)) for one in resources]
         await self._dynamic.waits.wait(Need(watch, namespace) for watch in watches)
 
@@ -95,7 +92,7 @@ class KindRecord:
         try:
             return await self._change(added=kinds) or bool(new)
         except ObjectGone:
-            if self._parent.is_reconciling:
+            if self._call.is_reconciling:
                 raise
             return True  # a delete handler may still write a retained child
 
@@ -115,7 +112,7 @@ class KindRecord:
 
     def _has_finalizer(self) -> bool:
         """Return whether the owner has the finalizer for cross-namespace children."""
-        return finalizer_name(self._executor.state.author.operator) in finalizers(self._dynamic.newest(self._owner))
+        return finalizer_name(self._call.state.author.operator) in finalizers(self._dynamic.newest(self._owner))
 
     async def _has_no_child(self, watch: DynamicWatch) -> bool:
         owner, reader = self._owner, watch.reader
@@ -142,7 +139,7 @@ class KindRecord:
             return False
         try:
             with optional_request():
-                await self._executor.writer.cancellable(lambda: self._executor.server.get(CRDS, str(kind)))
+                await self._call.writer.cancellable(lambda: self._call.writer.server.get(CRDS, str(kind)))
         except NotFound as error:
             return not error.is_about_an_object
         except Forbidden:  # no Role allows reading a CRD
@@ -153,4 +150,4 @@ class KindRecord:
         """Patch the owner if its record needs that, and return whether so."""
         async with self._changing:  # concurrent calls for several groups would conflict
             cached = self._dynamic.newest(self._owner)
-            return await self._dynamic.change_record(self._executor.writer, cached, added, removed) is not cached
+            return await self._dynamic.change_record(self._call.writer, cached, added, removed) is not cached

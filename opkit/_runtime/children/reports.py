@@ -24,7 +24,7 @@ from opkit._runtime.children.decisions import PruneAction, WriteAction
 from opkit._runtime.children.marks import RELEASED, Marks, Relation
 from opkit._runtime.children.ownership import Ownership
 from opkit._runtime.resource.foreign_finalizers import edit_command
-from opkit._runtime.writer.parse_errors import causes_of
+from opkit._runtime.writer.rejections import causes_of
 from opkit.errors import AlreadyOwned, ApiError
 
 logger = get_logger("opkit.objects")
@@ -119,13 +119,8 @@ class Reports:
         self._warned: BoundedDict[str, set[int]] = BoundedDict(_MAX_WARNED)
         """The hashes of the warnings, by the UID or the kind that they are about."""
 
-    def adoption(
-        self, child: Raw, ownership: Ownership, *, is_adoption: bool
-    ) -> contextlib.AbstractContextManager[None]:
+    def adoption(self, child: Raw, owner: Raw) -> contextlib.AbstractContextManager[None]:
         """Report an adoption by the write in the block."""
-        if not is_adoption:
-            return contextlib.nullcontext()
-        owner = ownership.owner
         message = f"Adopting {describe(child)}, which already exists; it will be deleted with {describe(owner)}."
         return self._reporting(owner, "Adopted", "Adopt", message)
 

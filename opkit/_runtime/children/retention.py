@@ -1,36 +1,18 @@
-"""Decide which children Helm's resource policy retains, and which Namespaces and CRDs a retained child needs."""
+"""Check that the Namespace and the CRD of each retained child are retained too. No I/O."""
 
 from collections.abc import Mapping
 
-from opkit._core.api.body import Raw
-from opkit._core.api.children import DATA_KINDS, annotation_of
-from opkit._core.api.resource import Resource
 from opkit._runtime.children.decisions import ChildOptions
+from opkit._runtime.children.manifests import ChildKey
 from opkit.errors import InvalidValue
-
-ChildKey = tuple[tuple[str, str], str | None, str]
-"""The identity of a child in all API versions: its group and plural, its namespace and its name."""
 
 _Children = Mapping[ChildKey, ChildOptions]
 
 _NAMESPACES = ("", "namespaces")
 _CRDS = ("apiextensions.k8s.io", "customresourcedefinitions")
 
-HELM_POLICY_ANNOTATION = "helm.sh/resource-policy"
 
-
-def has_keep_policy(raw: Raw) -> bool:
-    """Return whether Helm would keep an object. `helm uninstall` ignores the value's case and surrounding spaces."""
-    policy = annotation_of(raw, HELM_POLICY_ANNOTATION)
-    return isinstance(policy, str) and policy.strip().lower() == "keep"
-
-
-def is_retained_by_policy(resource: Resource, child: Raw, owner: Raw) -> bool:
-    """Return whether a child's resource policy retains it. A copy of the owner's must not keep a revoked binding."""
-    return has_keep_policy(child) and (resource.kind_key in DATA_KINDS or not has_keep_policy(owner))
-
-
-def containers_of(child: ChildKey) -> dict[str, ChildKey]:
+def _containers_of(child: ChildKey) -> dict[str, ChildKey]:
     """Return the objects whose deletion would delete a child, by a name for their kind."""
     (group, plural), namespace, _ = child
     return {"Namespace": (_NAMESPACES, None, namespace or ""), "CRD": (_CRDS, None, f"{plural}.{group}")}
@@ -44,6 +26,10 @@ class Retention:
         """For each Namespace and CRD of a retained child, what its deletion would do."""
         self.implied: set[ChildKey] = set()
         """The Namespaces and CRDs that are retained for the sake of a child's resource policy."""
+
+    def imply_containers(self, child: ChildKey) -> None:
+        """Record that a child's resource policy retains it."""
+        self.implied.update(_containers_of(child).values())
 
     def add(self, listed: _Children, earlier: _Children) -> None:
         """Record a group. Raises `ValueError` if it contradicts `opkit.retain`."""
@@ -64,6 +50,6 @@ def _find_losses(children: _Children) -> dict[ChildKey, str]:
         if not options.is_retained:
             continue
         (_, plural), _, name = child
-        for kind, key in containers_of(child).items():
+        for kind, key in _containers_of(child).items():
             losses.setdefault(key, f"{plural}/{name} is retained, but would be deleted with its {kind} {key[2]}")
     return losses

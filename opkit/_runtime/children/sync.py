@@ -11,7 +11,7 @@ import functools
 from collections.abc import Collection, Iterable, Sequence
 from typing import Any
 
-from opkit._core.api.body import Body, Raw, identity, metadata, reference
+from opkit._core.api.body import Body, Raw, identity, reference
 from opkit._core.api.children import DATA_KINDS, group_label_value
 from opkit._core.api.marks import GROUP_LABEL, KEEP_ANNOTATION, PARTS
 from opkit._core.api.owner_references import reference_to, references_of
@@ -21,36 +21,47 @@ from opkit._kubemodel.field_sets import path_of
 from opkit._logging import get_logger
 from opkit._redaction.frames import hides_variables
 from opkit._runtime.apply.no_op_applies import Comparison
+from opkit._runtime.children import comparer, writes
+from opkit._runtime.children.call import Definitions, ObjectCall
 from opkit._runtime.children.collector_wait import FinalizerPostponed
-from opkit._runtime.children.copied_lifetime import remove_applied_finalizers, without_copies
 from opkit._runtime.children.copied_marks import CopiedMarks
-from opkit._runtime.children.cross_namespace import CrossNamespaceChildren
+from opkit._runtime.children.copies import remove_applied_finalizers, without_copies
 from opkit._runtime.children.decisions import ChildOptions, WriteAction, decide_write, is_deleted_with_owner
-from opkit._runtime.children.definitions import Definitions
-from opkit._runtime.children.executor import Executor
-from opkit._runtime.children.failures import Failures
-from opkit._runtime.children.listed import Listed, pack, retained_names, unpack
-from opkit._runtime.children.manifest_changes import with_digest
-from opkit._runtime.children.manifests import add_owner, check_selectors, manifest_of, owner_reference
-from opkit._runtime.children.marks import Marks, Relation, is_cross_namespace
-from opkit._runtime.children.ownership import Ownership, has_same_marks
-from opkit._runtime.children.parent import Parent
-from opkit._runtime.children.pruning import Pruner
-from opkit._runtime.children.recorded_kinds import KindRecord
-from opkit._runtime.children.replacement import Replacement
-from opkit._runtime.children.replacement_rules import rejects_content
-from opkit._runtime.children.reports import describe
-from opkit._runtime.children.retention import (
-    HELM_POLICY_ANNOTATION,
+from opkit._runtime.children.manifests import (
     ChildKey,
-    Retention,
-    containers_of,
+    Listed,
+    add_owner,
+    check_selectors,
+    key_of,
+    manifest_of,
+    owner_reference,
+    pack,
+    retained_names,
+    unpack,
+)
+from opkit._runtime.children.marks import (
+    HELM_POLICY_ANNOTATION,
+    Marks,
+    Relation,
     has_keep_policy,
+    is_cross_namespace,
     is_retained_by_policy,
 )
+from opkit._runtime.children.ownership import Ownership, has_same_marks
+from opkit._runtime.children.pruning import Pruner
+from opkit._runtime.children.reports import describe
 from opkit._runtime.writer.field_managers import is_only_applied_by
 from opkit._runtime.writer.writer import version_of
 from opkit.errors import AlreadyExists, ApiError, Conflict, InvalidType, InvalidValue, NotFound, is_not_leading
+lazy from opkit._runtime.children.cross_namespace import CrossNamespaceChildren, Failures
+lazy from opkit._runtime.children.recorded_kinds import KindRecord
+lazy from opkit._runtime.children.replacement import Replacement
+lazy from opkit._runtime.children.replacement_rules import rejects_content, with_digest
+lazy from opkit._runtime.children.retention import Retention
+
+# A dataclass evaluates its annotations, so aliases keep these imports lazy.
+type _KindRecord = KindRecord
+type _Retention = Retention
 
 logger = get_logger("opkit.objects")
 
@@ -61,18 +72,16 @@ _TRIES = 4
 _AFTER_CANCELLATION = 2.0
 
 
+@dataclasses.dataclass(eq=False, slots=True)
 class Synced:
     """Collect the groups and the children that one handler call has passed to `cluster.sync`."""
 
-    def __init__(self) -> None:
-        self.groups: set[str] = set()
-        self.children: dict[ChildKey, ChildOptions] = {}
-        self.retention = Retention()
-        self.kinds: KindRecord | None = None
-
-    def has(self, resource: Resource, raw: Raw) -> bool:
-        """Return whether an object was listed in any group."""
-        return _key_of(resource, raw) in self.children
+    groups: set[str] = dataclasses.field(default_factory=set)
+    children: dict[ChildKey, ChildOptions] = dataclasses.field(default_factory=dict)
+    retention: _Retention | None = None
+    """Set by the first retained child."""
+    kinds: _KindRecord | None = None
+    """The owner's record of kinds, with `owns="*"`."""
 
 
 @dataclasses.dataclass(eq=False, slots=True)
@@ -94,20 +103,23 @@ class _Child:
 class ChildSync:
     """Serve one `cluster.sync` call."""
 
-    def __init__(self, parent: Parent, executor: Executor, synced: Synced) -> None:
-        self._parent = parent
-        self._executor = executor
-        self._state = executor.state
+    def __init__(self, call: ObjectCall, synced: Synced) -> None:
+        secondaries = call.controller.secondaries
+        call.resource = call.controller.resource.current  # the version may have changed while the handler waited
+        self._call = call
+        self._state = call.state
         self._synced = synced
-        if parent.dynamic and synced.kinds is None:
-            synced.kinds = KindRecord(parent, parent.dynamic[0], executor)
+        if synced.kinds is None and (dynamic := secondaries.owning_any(call.handler)):
+            synced.kinds = KindRecord(call, dynamic[0])
         self._kinds = synced.kinds
-        """The owner's record of kinds, with `owns="*"`."""
         self._manifests: list[Listed] = []
-        self._reference = owner_reference(parent.raw)
+        self._reference = owner_reference(call.raw)
         self._earlier_crds = Definitions()
         self._ownerships: dict[tuple[bool, ...], Ownership] = {}
-        self._has_waited = parent.crosses_namespaces
+        self._crosses_namespaces = secondaries.crosses_namespaces(call.handler)
+        self._failures = Failures() if self._crosses_namespaces else None
+        """The errors that are raised only after the other namespaces are written."""
+        self._has_waited = self._crosses_namespaces
         """Whether the caches may have changed since the first comparison."""
 
     @hides_variables
@@ -117,16 +129,15 @@ class ChildSync:
             raise TypeError(f"cluster.sync(): group must be a non-empty string, not {group!r}")
         if not isinstance(adopt, bool | None):
             raise TypeError(f"cluster.sync(): adopt must be True, False or None, not {adopt!r}")
-        name = group or self._parent.controller
-        if group is None and self._parent.manager in self._parent.other_managers():
+        name = group or self._call.controller.plan.name
+        if group is None and self._call.manager in self._call.other_managers():
             raise InvalidValue(
-                f"cluster.sync(): two controllers of {self._parent.resource.kind_name} are named {name!r}, so they "
+                f"cluster.sync(): two controllers of {self._call.resource.kind_name} are named {name!r}, so they "
                 "would delete each other's children; rename one with controller="
             )
         label = group_label_value(name)
         # A finalizer that syncs a backup Job must not delete the server that the reconcile handler created.
-        may_prune = self._parent.is_reconciling or group is not None or not bodies
-        failures = Failures(is_enabled=self._parent.crosses_namespaces)
+        may_prune = self._call.is_reconciling or group is not None or not bodies
         children: list[_Child] = []
         try:
             layout = [unpack(body, self._manifests) for body in bodies]
@@ -137,11 +148,11 @@ class ChildSync:
             for listed in self._manifests:
                 self._earlier_crds.add(listed.manifest)
                 children.append(self._prepare_cached(listed, label, adopt) or await self._prepare(listed, label, adopt))
-            if self._synced.retention.implied:
-                await self._retain_containers(children, label, adopt)
+            if self._synced.retention is not None and self._synced.retention.implied:
+                await self._retain_containers(children, self._synced.retention.implied, label, adopt)
             if not may_prune:
                 await self._reject_pruning(label, children)
-            stored = await self._write_all(name, children, failures)
+            stored = await self._write_all(name, children)
         except (Exception, FinalizerPostponed) as error:
             await self._detach_retained(bodies, label, adopt)
             # Before all manifests are prepared, a listed child could look obsolete.
@@ -153,23 +164,25 @@ class ChildSync:
                 async with asyncio.timeout(_AFTER_CANCELLATION):
                     await self._detach_retained(bodies, label, adopt)
             raise
-        if failures.errors:
+        failures = self._failures
+        if has_failed_write := failures is not None and bool(failures.errors):
             await self._detach_retained(bodies, label, adopt)
-        has_failed_write = bool(failures.errors)
         if may_prune:
-            await self._prune(label, children, failures)
+            await self._prune(label, children)
         try:
-            failures.check()
+            if failures is not None:
+                failures.check()
         except ApiError as error:
             if may_prune and has_failed_write:
                 await self._pruner_for(label, children).name_waiting(error, failures)
             raise
         return [pack(part, stored) for part in layout]
 
-    async def _prune(self, label: str, children: Sequence[_Child], failures: Failures) -> None:
+    async def _prune(self, label: str, children: Sequence[_Child]) -> None:
+        secondaries = self._call.controller.secondaries
         are_cached = bool(children) and not self._has_waited
-        if not are_cached or self._state.relabeled or self._parent.count_children() != len(children):
-            await Pruner(self._parent, self._executor, label, self._synced.has).prune(failures)
+        if not are_cached or self._state.relabeled or secondaries.count_children(self._call.raw) != len(children):
+            await Pruner(self._call, label, self._synced.children).prune(self._failures)
         elif self._state.postponed:  # only consecutive postponements count
             self._state.postponed.pop((self._reference["uid"], label), None)
 
@@ -186,7 +199,7 @@ class ChildSync:
             manifest = {**manifest, "metadata": dict(manifest["metadata"])}
             del manifest["metadata"]["namespace"]
         ownership = self._ownership(listed, manifest, resource, label, adopt)
-        if (comparison := self._executor.compare_unmarked(resource, manifest, ownership)) is None:
+        if (comparison := comparer.compare_unmarked(self._call, resource, manifest, ownership)) is None:
             return None
         if has_keep_policy(manifest) or has_keep_policy(comparison.child):
             return None
@@ -203,7 +216,7 @@ class ChildSync:
             if not isinstance(meta["name"], str):
                 return None
             if resource.namespaced:
-                self._executor.targets.place(resource, meta)
+                self._call.place(resource, meta)
         except LookupError, TypeError, ValueError, ApiError:
             return None
         for part in PARTS:
@@ -219,30 +232,31 @@ class ChildSync:
             if not isinstance(values := meta.get(part) or {}, dict):
                 raise InvalidType(f"cluster.sync(): metadata.{part} must be a dict, not a {type(values).__name__}")
         resource = await self._resource_of(manifest)
-        namespace = self._executor.targets.place(resource, meta)
-        owner = self._parent.raw
+        namespace = self._call.place(resource, meta)
+        owner = self._call.raw
         listed = listed._replace(is_retained=listed.is_retained or KEEP_ANNOTATION in (meta.get("annotations") or ()))
-        if await self._has_retaining_policy(listed, resource, manifest):
+        if has_policy := await self._has_retaining_policy(listed, resource, manifest):
             listed = listed._replace(is_retained=True)
-            self._synced.retention.implied.update(containers_of(_key_of(resource, manifest)).values())
         elif has_keep_policy(manifest) and not listed.propagation:  # there, it must still prevent a replacement
             # A stored copy would retain the child once the owner has lost the annotation.
             del meta["annotations"][HELM_POLICY_ANNOTATION]
         ownership = self._ownership(listed, manifest, resource, label, adopt)
+        if has_policy and self._synced.retention is not None:
+            self._synced.retention.imply_containers(key_of(resource, manifest))
         if not ownership.options.is_cross_namespace:
             add_owner(manifest, owner, self._reference)
         copies = CopiedMarks([owner], manifest, is_child=True)
-        manifest = await without_copies(self._executor, resource, copies, lambda: self._parent)
+        manifest = await without_copies(self._call, resource, copies)
         if listed.propagation and not (listed.is_create_only or ownership.options.holds_data):
             manifest = with_digest(manifest)
-        cached_bodies = self._executor.writer.cached(resource, meta["name"], namespace)
+        cached_bodies = self._call.writer.cached(resource, meta["name"], namespace)
         child = _Child(resource, ownership.prepared(manifest, next(iter(cached_bodies), None)), ownership)
         child.listed_finalizers = meta.get("finalizers") or ()
         child.propagation = listed.propagation
         for other in references_of(manifest) if listed.is_retained else ():
             if reference_to(owner, other.get("uid", "")) is not None:
                 self._state.reports.retained_with_owner(manifest, other)
-        if _key_of(resource, manifest) == _key_of(self._parent.resource, owner):
+        if key_of(resource, manifest) == key_of(self._call.resource, owner):
             raise InvalidValue(f"cluster.sync(): {_describe(child)} is the handled object, which can't own itself")
         for cached in cached_bodies:
             if not has_same_marks(child.manifest, cached):
@@ -252,35 +266,39 @@ class ChildSync:
 
     async def _has_retaining_policy(self, listed: Listed, resource: Resource, manifest: Raw) -> bool:
         """Return whether a child has a resource policy that retains it, and that its write won't remove."""
-        meta, owner = manifest["metadata"], self._parent.raw
+        meta, owner = manifest["metadata"], self._call.raw
         if has_keep_policy(manifest):
             return is_retained_by_policy(resource, manifest, owner)
-        cached = self._executor.writer.cached(resource, meta["name"], meta.get("namespace"))
+        cached = self._call.writer.cached(resource, meta["name"], meta.get("namespace"))
         if not any(is_retained_by_policy(resource, stored, owner) for stored in cached):
             return False
         if listed.is_create_only:
             return True
-        live = await self._executor.get(resource, manifest) or {}  # the cache has no managedFields
+        live = await writes.get(self._call, resource, manifest) or {}  # the cache has no managedFields
         path = path_of("metadata", "annotations", HELM_POLICY_ANNOTATION)
-        return has_keep_policy(live) and not is_only_applied_by(live, path, self._parent.manager)
+        return has_keep_policy(live) and not is_only_applied_by(live, path, self._call.manager)
 
-    async def _retain_containers(self, children: list[_Child], label: str, adopt: bool | None) -> None:
+    async def _retain_containers(
+        self, children: list[_Child], keys: Collection[ChildKey], label: str, adopt: bool | None
+    ) -> None:
         """Retain the Namespace and the CRD of each child that its resource policy retains."""
         for index, (listed, child) in enumerate(zip(self._manifests, children, strict=True)):
-            if _key_of(child.resource, child.manifest) in self._synced.retention.implied:
+            if key_of(child.resource, child.manifest) in keys:
                 children[index] = await self._prepare(listed._replace(is_retained=True), label, adopt)
 
     def _ownership(self, listed: Listed, placed: Raw, resource: Resource, label: str, adopt: bool | None) -> Ownership:
         """Return how a manifest is owned, once it has its namespace. Most children of a call share the result."""
-        parent = self._parent
-        is_outside = parent.crosses_namespaces and is_cross_namespace(parent.raw, placed)
+        call = self._call
+        is_outside = self._crosses_namespaces and is_cross_namespace(call.raw, placed)
         traits = (resource.kind_key in DATA_KINDS, listed.is_create_only, listed.is_retained, is_outside)
         if traits not in self._ownerships:
             # All children of a cluster-scoped object are outside its namespace.
-            is_strict = adopt is None and parent.crosses_namespaces and not parent.resource.namespaced
+            is_strict = adopt is None and self._crosses_namespaces and not call.resource.namespaced
             options = ChildOptions(label, False if is_strict else adopt, *traits)
-            ownership = Ownership(parent.raw, self._reference, options, self._state.author, parent.manager)
+            ownership = Ownership(call.raw, self._reference, options, self._state.author, call.manager)
             self._ownerships[traits] = ownership
+            if listed.is_retained and self._synced.retention is None:
+                self._synced.retention = Retention()
         return self._ownerships[traits]
 
     def _follow_marks(self, child: _Child, stored: Raw) -> None:
@@ -294,7 +312,7 @@ class ChildSync:
         if (defined := self._earlier_crds.of(manifest)) is not None:
             return defined
         try:
-            resource = await self._executor.targets.resolve_kind(manifest)
+            resource = await self._call.resolve_kind(manifest)
         except ApiError as error:
             listed = Definitions()
             for entry in self._manifests:
@@ -315,7 +333,7 @@ class ChildSync:
         resource, unmatched = child.resource, None
         if self._kinds is not None and self._kinds.covers(resource):
             return
-        for one in self._parent.owned:
+        for one in self._call.controller.secondaries.owned(self._call.handler):
             if one.resource.matches_kind(resource):
                 # An existing create-only child keeps its own labels, so those of the manifest prove nothing.
                 if child.ownership.options.is_create_only or one.watch.selects_labels(child.manifest):
@@ -333,15 +351,15 @@ class ChildSync:
 
     def _pruner_for(self, label: str, children: Collection[_Child]) -> Pruner:
         """Return a pruner that spares this call's children, even if they are not reserved yet."""
-        keys = {_key_of(child.resource, child.manifest) for child in children} | self._synced.children.keys()
-        return Pruner(self._parent, self._executor, label, lambda resource, raw: _key_of(resource, raw) in keys)
+        keys = {key_of(child.resource, child.manifest) for child in children} | self._synced.children.keys()
+        return Pruner(self._call, label, keys)
 
     async def _reject_pruning(self, label: str, children: Collection[_Child]) -> None:
         for resource, raw in await self._pruner_for(label, children).obsolete():
+            group = self._call.controller.plan.name
             raise InvalidValue(
                 f"cluster.sync() outside the reconcile handler would delete {resource.kind} {reference(raw)}; pass "
-                f"another group= to keep the reconcile handler's children, or group={self._parent.controller!r} to "
-                "delete them"
+                f"another group= to keep the reconcile handler's children, or group={group!r} to delete them"
             )
 
     async def _check_stored(self, child: _Child, marks: Marks) -> None:
@@ -350,18 +368,18 @@ class ChildSync:
         is_suspect = marks.group not in (None, options.group) or decide_write(marks, options) is WriteAction.REJECT
         # Only `managedFields` tells a second installation from a backup that was applied over the child.
         is_contested = self._state.author.installation not in (None, child.ownership.author.installation)
-        if (is_suspect or is_contested) and (live := await self._executor.get(child.resource, child.manifest)):
+        if (is_suspect or is_contested) and (live := await writes.get(self._call, child.resource, child.manifest)):
             self._check_not_taken(child, live)
             self._follow_marks(child, live)
 
     def _check_not_taken(self, child: _Child, live: Raw) -> None:
         marks = child.ownership.marks_of(live, self._state.author.operator)
         if decide_write(marks, child.ownership.options) is WriteAction.REJECT:
-            self._executor.planner(child.ownership).report(WriteAction.REJECT, live, marks)
+            writes.ChildPlanner(self._call, child.ownership).report(WriteAction.REJECT, live, marks)
         if marks.group in (None, child.ownership.options.group):
             return
         # Each controller would overwrite the label, and so trigger the other, forever.
-        if other_controllers := self._parent.other_controllers(marks):
+        if other_controllers := self._call.other_controllers(marks):
             raise InvalidValue(
                 f"cluster.sync(): {_describe(child)} is also synced by the controller {min(other_controllers)}; "
                 f"list it in only one. To move it, remove its label {GROUP_LABEL} while the operator is stopped"
@@ -376,55 +394,63 @@ class ChildSync:
             )
         listed: dict[ChildKey, ChildOptions] = {}
         for child in children:
-            key = _key_of(child.resource, child.manifest)
+            key = key_of(child.resource, child.manifest)
             if key in listed or key in self._synced.children:
                 raise InvalidValue(
                     f"cluster.sync(): {_describe(child)} is listed twice in this run; remove or rename one"
                 )
             listed[key] = child.ownership.options
-        self._synced.retention.add(listed, self._synced.children)
+        if self._synced.retention is not None:
+            self._synced.retention.add(listed, self._synced.children)
         self._synced.groups.add(group)
         self._synced.children |= listed
 
-    async def _write_all(self, group: str, children: Sequence[_Child], failures: Failures) -> list[Body]:
+    async def _write_all(self, group: str, children: Sequence[_Child]) -> list[Body]:
         outside = []
         for child in children:
             try:
                 if child.ownership.options.is_cross_namespace:
                     outside.append(child)
-                    CrossNamespaceChildren(self._parent, self._executor).check_watched(child.manifest)
+                    CrossNamespaceChildren(self._call).check_watched(child.manifest)
                 if self._kinds is not None and self._earlier_crds.of(child.manifest) is None:
                     self._kinds.check(child.resource, child.manifest)
                 if child.known_marks is not None:
                     await self._check_stored(child, child.known_marks)
             except ApiError as error:
-                failures.add(child.manifest, error)
+                self._fail(child, error)
         self._reserve(group, children)
         if self._kinds is not None:
-            ready = [
-                one for one in children if not (failures.blocks(one.manifest) or self._earlier_crds.of(one.manifest))
-            ]
+            ready = [one for one in children if not (self._is_blocked(one) or self._earlier_crds.of(one.manifest))]
             self._has_waited |= await self._kinds.add(child.resource for child in ready)
-            outside = [child for child in outside if not failures.blocks(child.manifest)]  # an anchor implies a record
+            outside = [child for child in outside if not self._is_blocked(child)]  # an anchor implies a record
         if outside:
             await self._prepare_owner(outside)
         stored = []
         for child in children:
-            if failures.errors and failures.blocks(child.manifest):
+            if self._failures is not None and self._is_blocked(child):
                 continue
             try:
                 stored.append(self._skip_if_unchanged(child) or await self._write(child))
             except ApiError as error:
-                failures.add(child.manifest, error)
+                self._fail(child, error)
                 continue
             replaced = child.known_marks and child.known_marks.provenance
             if self._state.has_default_name or (replaced and replaced.operator != self._state.author.operator):
-                self._state.note_synced(self._parent.raw, stored[-1])
+                self._state.note_synced(self._call.raw, stored[-1])
         return stored
+
+    def _fail(self, child: _Child, error: ApiError) -> None:
+        """Raise the error of a child, unless the children in other namespaces are written first."""
+        if self._failures is None:
+            raise error
+        self._failures.add(child.manifest, error)
+
+    def _is_blocked(self, child: _Child) -> bool:
+        return self._failures is not None and self._failures.blocks(child.manifest)
 
     async def _prepare_owner(self, outside: Sequence[_Child]) -> None:
         """Add the owner's finalizer and anchor, and delete the previous owner's anchor."""
-        lifetime = CrossNamespaceChildren(self._parent, self._executor)
+        lifetime = CrossNamespaceChildren(self._call)
         if not all(child.ownership.options.is_retained for child in outside):
             lifetime.note_listed()
             await lifetime.prepare()
@@ -435,17 +461,16 @@ class ChildSync:
             await lifetime.delete_anchor_of(uid)
 
     def _skip_if_unchanged(self, child: _Child) -> Body | None:
-        if child.comparison and self._has_waited and not self._executor.comparer.is_current(child.comparison):
+        if child.comparison and self._has_waited and not comparer.is_current(self._call, child.comparison):
             child.comparison = None
-        return self._executor.skip(child.comparison) if child.comparison and child.comparison.is_no_op else None
+        return writes.skip(self._call, child.comparison) if child.comparison and child.comparison.is_no_op else None
 
     async def _write(self, child: _Child) -> Body:
         self._has_waited = True
-        with contextlib.ExitStack() as stack:
-            if child.ownership.options.is_cross_namespace:
-                stack.enter_context(CrossNamespaceChildren(self._parent, self._executor).track_write())
-            if self._earlier_crds.of(child.manifest) is not None:
-                child.resource = await self._executor.targets.resolve_kind(child.manifest)
+        is_outside = child.ownership.options.is_cross_namespace
+        with CrossNamespaceChildren(self._call).track_write() if is_outside else contextlib.nullcontext():
+            if self._earlier_crds and self._earlier_crds.of(child.manifest) is not None:
+                child.resource = await self._call.resolve_kind(child.manifest)
                 if self._kinds is not None:
                     await self._kinds.watch([child.resource])
                     self._kinds.check(child.resource, child.manifest)
@@ -453,12 +478,10 @@ class ChildSync:
             if child.ownership.options.is_create_only:
                 return await self._create_once(child)
             if listed := child.listed_finalizers:
-                await remove_applied_finalizers(
-                    self._executor, child.resource, child.manifest, listed, self._parent.manager
-                )
+                await remove_applied_finalizers(self._call, child.resource, child.manifest, listed, self._call.manager)
             try:
-                return await self._executor.apply(
-                    child.resource, child.manifest, child.ownership, force=True, compared=child.comparison
+                return await writes.apply(
+                    self._call, child.resource, child.manifest, child.ownership, force=True, compared=child.comparison
                 )
             except ApiError as error:
                 if not rejects_content(error):
@@ -468,39 +491,37 @@ class ChildSync:
 
     async def _recreate(self, child: _Child, rejection: ApiError) -> Body:
         """Replace a child whose update was rejected, or raise that error with the reason why it stays."""
-        replacement = Replacement(
-            self._parent, self._executor, child.resource, child.manifest, child.ownership, rejection
-        )
+        replacement = Replacement(self._call, child.resource, child.manifest, child.ownership, rejection)
         if child.propagation is None:
             await replacement.suggest()
             raise rejection
         kept = await replacement.delete_old(child.propagation, functools.partial(self._check_not_taken, child))
         if kept is not None:
             return Body.of(await self._mark(child, kept))
-        return await self._executor.apply(child.resource, child.manifest, child.ownership, force=True)
+        return await writes.apply(self._call, child.resource, child.manifest, child.ownership, force=True)
 
     async def _create_once(self, child: _Child) -> Body:
-        if (cached := self._executor.find_created(child.resource, child.manifest, child.ownership)) is not None:
+        if (cached := writes.find_created(self._call, child.resource, child.manifest, child.ownership)) is not None:
             return Body.of(cached)
         # Read first: a create is a write for admission and quotas, even if the object exists.
-        live = await self._executor.get(child.resource, child.manifest)
+        live = await writes.get(self._call, child.resource, child.manifest)
         if live is None:
             try:
-                return await self._executor.create(child.resource, child.manifest)
+                return await writes.create(self._call, child.resource, child.manifest)
             except AlreadyExists:
-                if (live := await self._executor.get(child.resource, child.manifest)) is None:
+                if (live := await writes.get(self._call, child.resource, child.manifest)) is None:
                     raise
         return Body.of(await self._mark(child, live))
 
     async def _mark(self, child: _Child, live: Raw, tries: int = _TRIES) -> Raw:
         """Update only the metadata of a child that was just read, and again if it has changed since."""
-        if self._executor.is_final(child.manifest, live, child.ownership):
+        if writes.is_final(self._call, child.manifest, live, child.ownership):
             return live
         self._check_not_taken(child, live)
         try:
-            return await self._executor.mark(child.resource, live, child.ownership)
+            return await writes.mark(self._call, child.resource, live, child.ownership)
         except Conflict:
-            current = await self._executor.get(child.resource, child.manifest) if tries > 1 else None
+            current = await writes.get(self._call, child.resource, child.manifest) if tries > 1 else None
             if current is None or identity(current) != identity(live) or version_of(current) == version_of(live):
                 raise
         return await self._mark(child, current, tries - 1)
@@ -513,10 +534,10 @@ class ChildSync:
                 child = await self._prepare(listed, label, adopt)
                 if not child.ownership.options.is_retained:
                     continue  # its resource policy may be a copy
-                if self._executor.find_created(child.resource, child.manifest, child.ownership) is not None:
+                if writes.find_created(self._call, child.resource, child.manifest, child.ownership) is not None:
                     continue
                 is_attached = self._is_attached_in_cache(child)  # for the warning, if the request fails
-                live = await self._executor.get(child.resource, child.manifest)
+                live = await writes.get(self._call, child.resource, child.manifest)
                 if live and (is_attached := self._is_attached(child, live)):
                     await self._mark(child, live)
             except TypeError, ValueError, NotFound:
@@ -536,15 +557,10 @@ class ChildSync:
 
     def _is_attached_in_cache(self, child: _Child) -> bool | None:
         """Return whether a child would be deleted with its owner, or `None` if it is not cached."""
-        _, namespace, name = _key_of(child.resource, child.manifest)
-        cached = self._executor.writer.cached(child.resource, name, namespace)
+        _, namespace, name = key_of(child.resource, child.manifest)
+        cached = self._call.writer.cached(child.resource, name, namespace)
         return any(self._is_attached(child, stored) for stored in cached) if cached else None
 
 
 def _describe(child: _Child) -> str:
     return f"{child.resource.kind} {reference(child.manifest)}"
-
-
-def _key_of(resource: Resource, raw: Raw) -> ChildKey:
-    meta = metadata(raw)
-    return resource.kind_key, meta.get("namespace") if resource.namespaced else None, meta["name"]

@@ -8,10 +8,14 @@ from typing import Any, NamedTuple
 from opkit._core.api.external_records import Phase
 from opkit._runtime.external.listing import Peer
 from opkit._runtime.external.phases import CREATORS, Absence, is_another_id
-from opkit.errors import ApiError
+from opkit.errors import ApiError, OutcomeUnknown
 
 # A list that is forbidden for this many seconds has lost its Role, and is not just waiting for a new one.
 _ROLE_LOST_AFTER = 30.0
+
+# The most seconds between two calls of `find`, and between two checks for a user's repair.
+_FIND_INTERVAL = 10.0
+_REPAIR_INTERVAL = 60.0
 
 
 class CreateAction(enum.Enum):
@@ -156,3 +160,18 @@ def takes_precedence(phase: Phase, owners: Collection[Peer]) -> bool:
 
 def _is_creator(peer: Peer) -> bool:
     return peer.record is not None and peer.record.is_for(peer.stub) and peer.record.phase in CREATORS
+
+
+def wait_for_service(message: str, remaining: float) -> OutcomeUnknown:
+    """Return the error for a grace period that ends in `remaining` seconds."""
+    return OutcomeUnknown(message, delay=min(_FIND_INTERVAL, max(0.0, remaining) + 0.01))
+
+
+def wait_for_user(message: str) -> OutcomeUnknown:
+    """Return the error for a problem that only a user can resolve."""
+    return OutcomeUnknown(message, delay=_REPAIR_INTERVAL)
+
+
+def wait_for_status(message: str, waited: float) -> OutcomeUnknown:
+    """Return the error for a restored object. The first retries are quick, as the status may soon follow."""
+    return OutcomeUnknown(message, delay=min(1 + waited, _REPAIR_INTERVAL))

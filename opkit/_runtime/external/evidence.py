@@ -9,12 +9,13 @@ from opkit._core.api.external_records import ExternalRecord, Phase, digest_of, i
 from opkit._core.api.protocol import optional_request
 from opkit._core.api.resource import CRDS, Resource
 from opkit._kubemodel import field_sets
+from opkit._runtime.children.call import ObjectCall
 from opkit._runtime.external import decisions, phases
-from opkit._runtime.external.caller import Caller
 from opkit._runtime.external.decisions import DeletionEvidence, Gap, Presence, Usage
 from opkit._runtime.external.listing import Peer
 from opkit._runtime.external.peers import FEW, FailedList, Lists, scope_of
 from opkit._runtime.external.phases import Absence, RecordEvidence
+from opkit._runtime.external.state import ExternalState
 from opkit._runtime.writer.concurrency import map_concurrently
 from opkit._runtime.writer.field_managers import entries_of, field_manager
 from opkit._runtime.writer.writer import ObjectGone
@@ -28,15 +29,16 @@ _CRD_REUSE_SECONDS = 30.0
 class EvidenceReader:
     """Read the evidence about an external resource from its object, the CRD and the other objects of the kind."""
 
-    def __init__(self, caller: Caller, field: str) -> None:
-        self.peers = caller.state.peers(caller.subject.resource, field)
-        self._caller = caller
-        self._resource = caller.subject.resource
+    def __init__(self, call: ObjectCall, state: ExternalState, field: str) -> None:
+        self.peers = state.peers(call.subject.resource, field)
+        self._call = call
+        self._state = state
+        self._resource = call.subject.resource
         self._field = field
 
     async def crd_uid(self) -> str | None:
         """Return the UID of the kind's CRD, or `None` if there is none, or RBAC does not allow reading it."""
-        state = self._caller.state
+        state = self._state
         uid, expires = state.crd_uids.get(self._resource, (None, -1.0))
         if state.clock.now() >= expires:
             with contextlib.suppress(Forbidden, NotFound):  # a restored object then gets no right to delete
@@ -60,7 +62,7 @@ class EvidenceReader:
         )
         if phases.depends_on_manager(evidence):
             evidence = dataclasses.replace(evidence, is_stored_by_operator=await self._is_stored_by_operator(raw))
-        return phases.updated(evidence, self._caller.state.clock.wall())
+        return phases.updated(evidence, self._state.clock.wall())
 
     async def absence(self, raw: Raw) -> Absence:
         """Return why an object has no ID."""
@@ -104,11 +106,12 @@ class EvidenceReader:
         return DeletionEvidence(Phase.CREATED, usage.holders, usage.gaps)
 
     async def _lists(self, raw: Raw, *, may_reuse: bool = True) -> Lists:
-        caller = self._caller
-        if caller.is_gone and caller.subject.attempt > 1:
+        call = self._call
+        if call.is_gone and call.subject.attempt > 1:
             may_reuse = False  # the object may have been restored since the first attempt
-        return await caller.writer.cancellable(
-            lambda: self.peers.read(raw, caller.namespaces, is_gone=caller.is_gone, may_reuse=may_reuse)
+        namespaces = call.controller.selection.namespaces
+        return await call.writer.cancellable(
+            lambda: self.peers.read(raw, namespaces, is_gone=call.is_gone, may_reuse=may_reuse)
         )
 
     async def _read_again(self, peers: list[Peer]) -> list[Peer] | None:
@@ -124,25 +127,24 @@ class EvidenceReader:
     def _cached(self, namespaces: set[str | None]) -> list[Peer]:
         """Return the cached objects of some namespaces."""
         peers = []
-        for store in self._caller.stores if namespaces else ():
+        for store in self._call.controller.kind.primary_stores if namespaces else ():
             uids = [uid for (namespace, _), uid in store.names().items() if namespace in namespaces]
             peers += [Peer.of(body, self._field) for uid in uids if (body := store.get(uid)) is not None]
         return peers
 
     async def _gap(self, raw: Raw, failure: FailedList) -> Gap:
         """Find out whether a list has failed because its namespace or CRD is gone."""
-        caller = self._caller
-        if not (caller.is_gone or isinstance(failure.error, Forbidden | NotFound)):
+        call = self._call
+        if not (call.is_gone or isinstance(failure.error, Forbidden | NotFound)):
             raise failure.error  # retried like any other; only a delete handler's retries would end
-        has_object = not caller.is_gone and failure.namespace == scope_of(raw, caller.namespaces)
+        has_object = not call.is_gone and failure.namespace == scope_of(raw, call.controller.selection.namespaces)
         presence = None
-        if isinstance(failure.error, NotFound) and caller.is_gone and await self._is_kind_gone():
+        if isinstance(failure.error, NotFound) and call.is_gone and await self._is_kind_gone():
             presence = Presence.GONE
         elif isinstance(failure.error, Forbidden) and failure.namespace is not None and not has_object:
             presence = await self._presence(_NAMESPACES, failure.namespace)
-        return Gap(
-            failure.namespace, failure.error, presence, failure.forbidden_for, caller.has_cached_all(failure.namespace)
-        )
+        is_cached = call.controller.kind.has_cached_all(failure.namespace)
+        return Gap(failure.namespace, failure.error, presence, failure.forbidden_for, is_cached)
 
     async def _is_kind_gone(self) -> bool:
         """Return whether discovery lacks all versions of the kind, and no CRD is known to contradict that."""
@@ -150,7 +152,7 @@ class EvidenceReader:
         if presence not in (Presence.GONE, Presence.MAYBE_GONE):
             return False
         try:
-            await self._caller.writer.preferred_version(self._resource)
+            await self._call.writer.preferred_version(self._resource)
         except ApiError as error:
             return isinstance(error, NotFound)
         return False
@@ -166,24 +168,23 @@ class EvidenceReader:
 
     async def _is_stored_by_operator(self, raw: Raw) -> bool:
         """Return whether `managedFields` show that this operator wrote an ID, and no client that copied a status."""
-        live = None if self._caller.is_gone else await self._get_live(raw)
+        live = None if self._call.is_gone else await self._get_live(raw)
         if live is None:
             return False
         if stored_id(live, self._field) != stored_id(raw, self._field):
             raise Conflict(f"status.{self._field} of {reference(raw)} has changed during the run")
-        return _is_written_by(live, self._field, field_manager(self._caller.state.settings.name, ""))
+        return _is_written_by(live, self._field, field_manager(self._state.settings.name, ""))
 
     async def _get_live(self, raw: Raw) -> Raw | None:
         try:
-            return await self._caller.writer.get_or_list(self._resource, raw)
+            return await self._call.writer.get_or_list(self._resource, raw)
         except ObjectGone:
             return None
 
     async def _get_optional(self, resource: Resource, name: str) -> Raw:
         """Read an object that the operator's RBAC rules need not cover."""
-        caller = self._caller
         with optional_request():
-            return await caller.writer.cancellable(lambda: caller.state.cluster.get(resource, name))
+            return await self._call.writer.cancellable(lambda: self._state.cluster.get(resource, name))
 
 
 def _holders(lists: Lists, raw: Raw, digest: str) -> list[Peer]:

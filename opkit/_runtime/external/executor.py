@@ -1,6 +1,7 @@
 """Write the state of one external resource: its status field, and its record."""
 
 import dataclasses
+import datetime
 import functools
 import math
 import uuid
@@ -21,18 +22,19 @@ from opkit._core.api.external_records import (
     stored_record,
     token_of,
 )
-from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.watch import LAST_APPLIED
 from opkit._core.safe_text import safe_repr
 from opkit._crd.objects import as_json
 from opkit._logging import get_logger
 from opkit._runtime.cache.freshness import UNKNOWN
 from opkit._runtime.cache.progress import version_number
-from opkit._runtime.external import phases, waits
-from opkit._runtime.external.caller import Caller
+from opkit._runtime.children.call import ObjectCall
+from opkit._runtime.external import phases
+from opkit._runtime.external.decisions import wait_for_service
 from opkit._runtime.external.evidence import EvidenceReader
 from opkit._runtime.external.phases import Absence
 from opkit._runtime.external.reports import Reports
+from opkit._runtime.external.state import ExternalState
 from opkit._runtime.patching.decisions import Progress
 from opkit._runtime.patching.facts import Facts
 from opkit._runtime.patching.unsent import UnsentPatch
@@ -61,15 +63,18 @@ class State(NamedTuple):
 class Executor:
     """Send the writes of one `external` call. Each method must run in the event loop's thread."""
 
-    def __init__(self, caller: Caller, name: str, reader: EvidenceReader, reports: Reports) -> None:
+    def __init__(
+        self, call: ObjectCall, state: ExternalState, name: str, reader: EvidenceReader, reports: Reports
+    ) -> None:
         self.name = name
         self._reader = reader
         self._reports = reports
-        self._caller = caller
-        self._resource = caller.subject.resource
-        self._attempts = caller.state.attempts
-        self._key = (identity(caller.subject.body), name)
-        self.body = as_known(caller.subject.body, caller.own_writes)
+        self._call = call
+        self._state = state
+        self._resource = call.subject.resource
+        self._attempts = state.attempts
+        self._key = (identity(call.raw), name)
+        self.body = as_known(call.raw, call.own_writes)
 
     @property
     def record(self) -> ExternalRecord | None:
@@ -106,7 +111,7 @@ class Executor:
         if attempt.value is not None:
             return State(await self.store(attempt.value))
         since = math.inf if attempt.missing_since is None else attempt.missing_since
-        return State(None, Absence.NEW if attempt.is_void else absence, self._caller.state.clock.now() - since)
+        return State(None, Absence.NEW if attempt.is_void else absence, self._state.clock.now() - since)
 
     async def _update_record(self, result: Any = None) -> None:
         """Make the record describe the stored ID. `result` is the one that `create` or `find` has just returned."""
@@ -114,7 +119,7 @@ class Executor:
             if (value := self._value()) is None:
                 return
             self._attempts.forget(self._key, self.record)
-            if self._caller.is_cleanup or await self._record_id(value, is_result=value == result):
+            if self._call.is_cleanup or await self._record_id(value, is_result=value == result):
                 return
         raise Conflict(f"{reference(self.body)} keeps changing, so {record_key(self.name)} is not updated yet")
 
@@ -139,7 +144,7 @@ class Executor:
 
     def note_missing(self) -> float:
         """Note that the resource or its ID is still missing, and return the seconds since that was first noted."""
-        now = self._caller.state.clock.now()
+        now = self._state.clock.now()
         attempt = self._attempts.of(self._key, self.record)
         if attempt.missing_since is None:
             attempt.missing_since = now
@@ -153,13 +158,12 @@ class Executor:
 
     async def begin(self, grace: float, absence: Absence) -> None:
         """Record the attempt to create the resource. Raises `Conflict` if the reason for that may be outdated."""
-        caller = self._caller
         earlier = self.record
-        await self._check_schema(caller.state.cluster)
+        await self._check_schema()
         record = ExternalRecord(
             uid=identity(self.body),
-            time=caller.state.clock.wall(),
-            nonce=f"{caller.state.random.getrandbits(32):08x}",
+            time=self._state.clock.wall(),
+            nonce=f"{self._state.random.getrandbits(32):08x}",
             path=reference(self.body),
             crd=await self._reader.crd_uid(),
             shared=phases.shared_digest(self.body, earlier),
@@ -193,8 +197,8 @@ class Executor:
 
     def _check_unchanged(self, records: tuple[ExternalRecord | None, ...]) -> None:
         """Raise `Conflict` unless the object is as the handler knows it, as far as the creation depends on that."""
-        received = self._caller.subject.body
-        known = (received, *(response for _, response in self._caller.own_writes))
+        received = self._call.raw
+        known = (received, *(response for _, response in self._call.own_writes))
         if (
             all(metadata(raw).get("generation") != metadata(self.body).get("generation") for raw in known)
             or is_deleting(self.body) != is_deleting(received)
@@ -203,14 +207,14 @@ class Executor:
         ):
             raise Conflict(f"{reference(received)} has changed during the run, so nothing was created for it yet")
 
-    async def _check_schema(self, cluster: ClusterApi) -> None:
+    async def _check_schema(self) -> None:
         """Raise an error if the API server would not store the field, according to a dry run with the token."""
         meta = metadata(self.body)
         patch = {"status": {self.name: self.token}}
-        options: Raw = {"subresource": "status", "manager": self._caller.manager, "dry_run": True}
+        options: Raw = {"subresource": "status", "manager": self._call.manager, "dry_run": True}
         try:
-            response = await self._caller.writer.cancellable(
-                lambda: cluster.patch(self._resource, meta["name"], meta.get("namespace"), patch, **options)
+            response = await self._call.writer.cancellable(
+                lambda: self._state.cluster.patch(self._resource, meta["name"], meta.get("namespace"), patch, **options)
             )
         except ApiError as error:
             # The token need not be a valid value, and only a field that the schema has is validated.
@@ -248,29 +252,29 @@ class Executor:
 
     async def store(self, result: Any) -> Any:
         """Write the result of `create` or `find` to the status, and return the stored value."""
-        caller = self._caller
+        call, unsent = self._call, self._call.controller.kind.unsent
         value = as_id(result)
         if not is_set(value):
             raise TypeError(f"create() must return the value for status.{self.name}, not {safe_repr(result)}")
         if (record := self.record) is not None:
             self._attempts.of(self._key, record).value = value
         # If this run can't deliver it, it is sent before the next one, or before another process takes over.
-        subject = dataclasses.replace(caller.subject)
+        subject = dataclasses.replace(call.subject)
         patch = {"status": {self.name: value}}
-        progress = Progress(Facts(subject.body, caller.own_writes))
-        caller.unsent.add(UnsentPatch(subject, progress, patch, None, caller.written_by, caller.manager))
+        progress = Progress(Facts(subject.body, call.own_writes))
+        unsent.add(UnsentPatch(subject, progress, patch, None, call.written_by, call.manager))
         version = UNKNOWN
         try:
             stored = await self._store(value)
             version = version_number(self.body) or UNKNOWN
         except Exception as error:
             if not (isinstance(error, ApiError) and is_transient(error)):
-                caller.unsent.release(subject)
+                unsent.release(subject)
                 self._reports.not_stored(value, describe(error))
             raise
         finally:
-            self._reader.peers.require(self.body, caller.namespaces, version)
-        caller.unsent.release(subject)
+            self._reader.peers.require(self.body, call.controller.selection.namespaces, version)
+        unsent.release(subject)
         self._attempts.forget(self._key, record)
         await self._update_record(value)
         return stored
@@ -287,7 +291,7 @@ class Executor:
                 return stored
         raise Conflict(f"{reference(self.body)} keeps changing, so status.{self.name} is not stored yet")
 
-    async def clear(self, grace: float | None) -> None:
+    async def clear(self, grace: float | None, started: datetime.datetime) -> None:
         """Mark the resource as forgotten, and then remove its ID. In the other order, a kill would reuse the token."""
         if (known := self._value()) is None:
             return
@@ -295,10 +299,10 @@ class Executor:
         if self._value() == known:
             record = await self._reader.current_record(self.body, known)
             # From the start of the run, because the handler may have asked the service at any time since then.
-            remaining = phases.remaining_grace(record, grace, self._caller.started)
-            if remaining and not self._caller.is_cleanup:
+            remaining = phases.remaining_grace(record, grace, started)
+            if remaining and not self._call.is_cleanup:
                 await self._update_record()
-                raise waits.for_service(self._reports.messages.too_new(), remaining)
+                raise wait_for_service(self._reports.messages.too_new(), remaining)
             forgotten = dataclasses.replace(record, phase=Phase.FORGOTTEN)
             if await self._annotate(forgotten) and await self._write({"status": {self.name: None}}, "status"):
                 return
@@ -316,17 +320,17 @@ class Executor:
 
     async def _write(self, patch: Raw, subresource: str | None = None, *, manager: str | None = None) -> bool:
         """Patch the object if it is as last read. Otherwise read it again, and return `False`."""
-        caller = self._caller
+        call = self._call
         meta = metadata(self.body)
         patch = {**patch, "metadata": {**metadata(patch), "resourceVersion": version_of(self.body)}}
         options: Raw = {
             "subresource": subresource,
-            "written_by": caller.written_by,
-            "manager": manager or caller.manager,
+            "written_by": call.written_by,
+            "manager": manager or call.manager,
             "seen": UNKNOWN,
         }
         try:
-            self.body = await caller.writer.patch(self._resource, meta["name"], meta.get("namespace"), patch, **options)
+            self.body = await call.writer.patch(self._resource, meta["name"], meta.get("namespace"), patch, **options)
         except ApiError as error:
             if error.status != 409:
                 raise
@@ -335,7 +339,7 @@ class Executor:
         return True
 
     async def _refresh(self) -> None:
-        self.body = await self._caller.writer.refresh(self._resource, self.body)
+        self.body = await self._call.writer.refresh(self._resource, self.body)
 
     def _value(self) -> Any:
         return as_json(stored_id(self.body, self.name))  # a copy, because the body is cached

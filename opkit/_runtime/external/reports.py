@@ -11,10 +11,11 @@ from opkit._core.api.external_records import (
     token_of,
 )
 from opkit._logging import get_logger
-from opkit._runtime.external.caller import Caller
+from opkit._runtime.children.call import ObjectCall
 from opkit._runtime.external.decisions import DeletionEvidence
 from opkit._runtime.external.messages import Messages, shown
 from opkit._runtime.external.phases import Absence
+from opkit._runtime.external.state import ExternalState
 
 logger = get_logger("opkit.objects")
 
@@ -25,9 +26,10 @@ _KEPT = "ExternalResourceKept"
 class Reports:
     """Report on one status field of the handled object, in the event loop's thread."""
 
-    def __init__(self, caller: Caller, field: str) -> None:
-        self.messages = Messages(caller.subject, field)
-        self._caller = caller
+    def __init__(self, call: ObjectCall, state: ExternalState, field: str) -> None:
+        self.messages = Messages(call.subject, field)
+        self._call = call
+        self._state = state
         self._field = field
 
     def record_changed(self, before: Raw, record: ExternalRecord, value: Any) -> None:
@@ -77,11 +79,11 @@ class Reports:
     def not_stored(self, value: Any, reason: str) -> None:
         """Log an ID that would otherwise be lost."""
         message = "The external resource %s is not stored in status.%s: %s"
-        logger.error(message, shown(value), self._field, reason, extra=self._caller.subject.log_fields())
+        logger.error(message, shown(value), self._field, reason, extra=self._call.subject.log_fields())
 
     def _post(self, reason: str, message: str, type: str = "Warning") -> None:
-        caller = self._caller
+        call = self._call
         level = logging.WARNING if type == "Warning" else logging.INFO
-        logger.log(level, "%s", message, extra=caller.subject.log_fields())
-        if not caller.writer.has_expired:
-            caller.state.events.post(caller.subject.body, reason, message, type, action="Reconcile", is_ours=True)
+        logger.log(level, "%s", message, extra=call.subject.log_fields())
+        if not call.writer.has_expired:
+            self._state.events.post(call.raw, reason, message, type, action="Reconcile", is_ours=True)

@@ -5,6 +5,7 @@ from collections.abc import Iterable
 from opkit._registry.plan.parts import Finalizer, Handler
 from opkit._runtime.children.own_finalizers import finalizer_name
 from opkit._runtime.handlers.cluster import Cluster
+lazy from opkit._runtime.children.cross_namespace import CrossNamespaceChildren
 
 
 def children_finalizer(operator: str, declared: Iterable[Finalizer]) -> Finalizer:
@@ -22,4 +23,4 @@ def children_finalizer(operator: str, declared: Iterable[Finalizer]) -> Finalize
 
 async def delete_children(cluster: Cluster) -> None:
     """Delete the cross-namespace children of the handled object, or release them in an orphan deletion."""
-    await cluster._cross_namespace_children().finalize()
+    await CrossNamespaceChildren(cluster._object_call()).finalize()

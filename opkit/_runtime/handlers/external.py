@@ -9,7 +9,8 @@ from typing import Any, cast
 from opkit._core.api.external_records import GRACE
 from opkit._core.reconcile.results import seconds
 from opkit._registry.declarations.signature import takes_one_argument
-from opkit._runtime.external.caller import Caller
+from opkit._runtime.children.call import ObjectCall
+from opkit._runtime.external.state import ExternalState
 from opkit._runtime.external.steps import Function, Steps
 from opkit._runtime.handlers.copying import share_with_copies
 from opkit._runtime.handlers.invoker import in_loop_thread, wait_for
@@ -80,9 +81,11 @@ class External:
 
     __deepcopy__ = share_with_copies
 
-    def __init__(self, caller: Caller, calls: Calls) -> None:
-        self._caller = caller
+    def __init__(self, call: ObjectCall, state: ExternalState, calls: Calls, started: datetime.datetime) -> None:
+        self._call = call
+        self._state = state
         self._calls = calls
+        self._started = started
 
     def create_once(
         self,
@@ -108,7 +111,7 @@ class External:
         """
         period = _checked(grace, create=create, find=find)
         _check_adopt(adopt, find)
-        steps = Steps(_InLoop(), self._caller, field, find)
+        steps = Steps(_InLoop(), self._call, self._state, field, find)
         return self._calls.note("external.create_once", steps.create_once(create, period, adopt=adopt))
 
     def lookup(
@@ -121,7 +124,7 @@ class External:
         gets `None` if the ID was copied from another object, so that deleting a copy keeps the original's resource.
         It also does if no record shows that the object owns the resource.
         """
-        steps = Steps(_InLoop(), self._caller, field, find)
+        steps = Steps(_InLoop(), self._call, self._state, field, find)
         return self._calls.note("external.lookup", steps.lookup(_checked(grace, find=find)))
 
     def forget(self, field: str, *, grace: Seconds | None = None) -> Coroutine[Any, Any, None]:
@@ -131,8 +134,8 @@ class External:
         Raises `OutcomeUnknown` within `grace` seconds of the creation, when the service may not show the resource yet.
         The default is the value that `create_once` had. Pass 0 if the handler has deleted the resource itself.
         """
-        steps = Steps(_InLoop(), self._caller, field)
-        return self._calls.note("external.forget", steps.forget(seconds(grace, "grace")))
+        steps = Steps(_InLoop(), self._call, self._state, field)
+        return self._calls.note("external.forget", steps.forget(seconds(grace, "grace"), self._started))
 
 
 class BlockingExternal:
@@ -148,9 +151,11 @@ class BlockingExternal:
 
     __deepcopy__ = share_with_copies
 
-    def __init__(self, caller: Caller, calls: Calls) -> None:
-        self._caller = caller
+    def __init__(self, call: ObjectCall, state: ExternalState, calls: Calls, started: datetime.datetime) -> None:
+        self._call = call
+        self._state = state
         self._calls = calls
+        self._started = started
 
     def create_once(
         self, field: str, create: Function, *, find: Function | None = None, grace: Seconds = GRACE, adopt: bool = False
@@ -169,18 +174,18 @@ class BlockingExternal:
     def forget(self, field: str, *, grace: Seconds | None = None) -> None:
         if (external := self._if_awaited()) is not None:
             return cast(None, external.forget(field, grace=grace))
-        return _complete(self._steps(field).forget(seconds(grace, "grace")))
+        return _complete(self._steps(field).forget(seconds(grace, "grace"), self._started))
 
     def _if_awaited(self) -> External | None:
-        """Return the async variant if the caller is a coroutine that a synchronous decorator has returned."""
-        if not in_loop_thread(self._caller.state.loop):
+        """Return the async variant if the call is a coroutine that a synchronous decorator has returned."""
+        if not in_loop_thread(self._state.loop):
             return None
         if not self._calls.may_await:
             raise RuntimeError("a synchronous handler's `external` can't be used in the event loop; make it async")
-        return External(self._caller, self._calls)
+        return External(self._call, self._state, self._calls, self._started)
 
     def _steps(self, field: str, find: Function | None = None) -> Steps:
-        return Steps(_InThread(self._caller.state.loop), self._caller, field, find)
+        return Steps(_InThread(self._state.loop), self._call, self._state, field, find)
 
 
 def _complete[T](steps: Coroutine[Any, Any, T]) -> T:

@@ -29,6 +29,7 @@ from opkit._redaction.inputs import repeated_inputs, with_inputs
 from opkit._registry.declarations.arguments import NEED_CONTENT, ArgumentGroup, names
 from opkit._registry.declarations.signature import TypedArgument
 from opkit._registry.plan.parts import Handler
+from opkit._runtime.children.call import ObjectCall
 from opkit._runtime.children.collector_wait import CollectorWait
 from opkit._runtime.handlers.copying import share_with_copies
 from opkit._runtime.handlers.patch import Patch
@@ -292,7 +293,7 @@ class Run(ObjectSource):
     memo: Memo
     cluster: Any
     external: Any
-    used_external_fields: set[str]
+    call: ObjectCall
     requeue: Requeue
     event: Event
     conditions: Conditions
@@ -372,6 +373,8 @@ class Tools(Protocol):
 
     external_fields: ExternalFields
 
+    def call(self, run: Run, handler: Handler) -> ObjectCall: ...
+
     def cluster(self, run: Run) -> Any: ...
 
     def external(self, run: Run) -> Any: ...
@@ -410,7 +413,7 @@ def _patch(run: Run) -> Patch:
     patch._own_writes = run.own_writes
     patch._external_fields = run.tools.external_fields
     if patch._external_fields.is_incomplete:
-        patch._used_external_fields = run.used_external_fields
+        patch._used_external_fields = run.call.used_external_fields
     return patch
 
 
@@ -420,7 +423,7 @@ Run.makers = {
     "logger": RunLogger,
     "patch": _patch,
     "stopping": lambda run: Stopping(),
-    "used_external_fields": lambda run: set(),
+    "call": lambda run: run.tools.call(run, run.handler),
     "calls": lambda run: Calls(),
     "memo": lambda run: run.tools.memo(run),
     "cluster": lambda run: run.tools.cluster(run),

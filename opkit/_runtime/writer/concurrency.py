@@ -24,7 +24,7 @@ async def map_concurrently[Item, Result](
         for index, item in waiting:
             results[index] = await request(item)
 
-    # A TaskGroup would wrap the exception, and cancel the calling task, whose cancellations `InFlight` counts.
+    # A TaskGroup would wrap the exception, and cancel the calling task, whose cancellations `Writer` counts.
     workers = [asyncio.create_task(work()) for _ in items[:_MAX_CONCURRENT]]
     try:
         await asyncio.gather(*workers)

@@ -92,14 +92,6 @@ def is_last_writer(raw: Raw, manager: str | None) -> bool:
     return {entry.get("manager") for entry in entries_of(raw) if (entry.get("time") or "") == newest} == {manager}
 
 
-def is_only_writer(raw: Raw, manager: str) -> bool:
-    """Return whether a field manager's applies are all that has written to an object, apart from its status."""
-    for entry in metadata(raw).get("managedFields") or ():
-        if isinstance(entry, dict) and entry.get("subresource") != "status" and not _is_entry_of(entry, (manager,)):
-            return False
-    return True
-
-
 def may_be_former(name: str, operator: str, current: Collection[str]) -> bool:
     """Return whether a field manager has the operator's name, but is none of its `current` ones."""
     return name not in current and (name == operator or name.startswith(f"{operator}/"))

@@ -8,10 +8,13 @@ that the write causes.
 
 import asyncio
 import collections
+import contextlib
+import copy
+import dataclasses
 import functools
 import time
-from collections.abc import Awaitable, Callable, Sequence
-from typing import Protocol
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from typing import Any, Protocol
 
 from opkit._client.transport.retries import has_unknown_outcome, is_unparsable, own_conflict
 from opkit._core.api.body import Raw, identity, metadata, reference
@@ -27,11 +30,9 @@ from opkit._runtime.cache.progress import version_number
 from opkit._runtime.cache.store import EVERYONE, WrittenBy
 from opkit._runtime.observers.observer import Observer, Write
 from opkit._runtime.writer.field_managers import is_last_writer
-from opkit._runtime.writer.in_flight import InFlight
-from opkit._runtime.writer.kind_schemas import KindSchemas
+from opkit._runtime.writer.kind_schemas import KindSchemas, UnsetFields, may_have_null
 from opkit._runtime.writer.outages import Outages
-from opkit._runtime.writer.parse_errors import as_invalid
-from opkit._runtime.writer.unset_fields import UnsetFields, may_have_null
+from opkit._runtime.writer.rejections import as_invalid
 from opkit.errors import ApiError, Forbidden, NotFound, is_not_leading
 lazy from opkit._client.injected.writes import ClientWrite
 
@@ -107,9 +108,6 @@ _CACHED = (None, "status")
 # Returns the error if a patch must not be applied to this state of its object.
 _Check = Callable[[Raw], ApiError | None]
 
-# Sends a patch unmodified to an object that is already chosen.
-_Send = Callable[[Raw | Sequence[Raw]], Awaitable[Raw]]
-
 _Counts = collections.Counter[tuple[str, str, str]]
 _Listener = Callable[[Write, Raw | None, WrittenBy | None], None]
 _SkipListener = Callable[[Write, WrittenBy | None], None]
@@ -169,58 +167,14 @@ class SkippedApply(Protocol):
         """Return whether the apply would also change nothing in the object as a later write has returned it."""
 
 
-class _PinnedPatch:
-    """Send a patch to the object with a given UID, and never to a recreated object with the same name."""
+@dataclasses.dataclass(eq=False, slots=True)
+class Exchange:
+    """Hold what the block of `Writer.sending` has sent and received."""
 
-    def __init__(self, writer: Writer, write: Write, known: Raw, send: _Send, check: _Check | None = None) -> None:
-        self._writer = writer
-        self._write = write
-        self._known = known
-        self._send = send
-        self._check = check
-        self.patch: Raw | Sequence[Raw] = write.body
-        """The patch as it was last sent, including its UID or resource version precondition."""
-
-    async def send(self) -> Raw:
-        """
-        Send the patch with its UID or resource version precondition, and retry if only the resource version was stale.
-        """
-        write, known = self._write, self._known
-        is_exact = self._check is not None and write.subresource is None
-        for tries_left in reversed(range(_TRIES)):
-            self.patch = with_precondition(write.body, known, write.subresource, is_exact=is_exact)
-            try:
-                return await self._send(self.patch)
-            except ApiError as error:
-                if error.status not in (409, 422) or own_conflict(error, write.body) or is_unparsable(error):
-                    raise
-                # The check must not need a permission that the patch alone does not.
-                found = await self._writer.read_after_rejection(error, write.resource, known, may_list=is_exact)
-                if not tries_left or version_of(found) == version_of(known) or _has_version(write.body):
-                    raise  # the patch itself was rejected
-                if self._check is not None and (conflict := self._check(found)) is not None:
-                    raise conflict from None
-                known = found
-        raise AssertionError("unreachable: the last attempt to send the patch returns or raises")
-
-
-class _SharedState:
-    """Hold what the operator's `Writer` shares with the writers of its handler calls."""
-
-    def __init__(self, cluster: ClusterApi, observer: Observer, leader_state: LeaderState, counts: _Counts) -> None:
-        self.cluster = cluster
-        self.observer = observer
-        self.reports_writes = observer.wants("on_write")
-        self.leader_state = leader_state
-        self.counts = counts
-        self.pruned_status_fields: set[tuple[object, ...]] = set()
-        self.unset = UnsetFields(cluster)
-        self.schemas = KindSchemas(cluster)
-        self.forbidden_lists = Outages()
-        self.listeners: list[_Listener] = []
-        self.skip_listeners: list[_SkipListener] = []
-        self.in_flight = InFlight(leader_state)
-        self.watched: Callable[[Resource], WatchedResource | None] = lambda resource: None
+    sent: Any
+    """The body as it was last sent, with the precondition that a patch gets."""
+    written_by: WrittenBy | None
+    response: Raw | None = None
 
 
 class Writer:
@@ -230,59 +184,38 @@ class Writer:
         self, cluster: ClusterApi, observer: Observer, leader_state: LeaderState, counts: _Counts | None = None
     ) -> None:
         """Create the writer. `counts` counts writes by resource, verb and result: sent, skipped or failed."""
-        self._shared = _SharedState(
-            cluster, observer, leader_state, collections.Counter() if counts is None else counts
-        )
+        self.server = cluster
+        self.pruned_status_fields: set[tuple[object, ...]] = set()
+        """The status fields that the API server is known to prune, whose patches are not retried."""
+        self.unset = UnsetFields(cluster)
+        self.schemas = KindSchemas(cluster)
+        self.forbidden_lists = Outages()
+        self.listeners: list[_Listener] = []
+        """The callbacks for each API write. They get the response, or `None` if the outcome is unknown."""
+        self.skip_listeners: list[_SkipListener] = []
+        self._observer = observer
+        self._reports_writes = observer.wants("on_write")
+        self._leader_state = leader_state
+        self._counts: _Counts = collections.Counter() if counts is None else counts
+        self._watched: Callable[[Resource], WatchedResource | None] = lambda resource: None
+        self._waiting: dict[asyncio.Task[Any], Period] = {}  # ordered, so that simulations are repeatable
+        """The tasks that await a response."""
         self._skips: dict[tuple[Resource, str | None, str | None], dict[str, SkippedApply]] = {}
         """The applies that one handler call has skipped, by resource, namespace and name, and then by field manager."""
         self._period: Period | None = None
 
-    @property
-    def pruned_status_fields(self) -> set[tuple[object, ...]]:
-        """Return the status fields that the API server is known to prune, whose patches are not retried."""
-        return self._shared.pruned_status_fields
-
-    @property
-    def unset(self) -> UnsetFields:
-        """Return what removes unset fields from manifests."""
-        return self._shared.unset
-
-    @property
-    def schemas(self) -> KindSchemas:
-        """Return what finds the fields that the API server drops."""
-        return self._shared.schemas
-
-    @property
-    def forbidden_lists(self) -> Outages:
-        """Return the record of the lists that the API server denies."""
-        return self._shared.forbidden_lists
-
-    @property
-    def listeners(self) -> list[_Listener]:
-        """Return the callbacks for each API write. They get the response, or `None` if the outcome is unknown."""
-        return self._shared.listeners
-
-    @property
-    def skip_listeners(self) -> list[_SkipListener]:
-        """Return the callbacks for each skipped apply."""
-        return self._shared.skip_listeners
-
     def set_lookup(self, watched: Callable[[Resource], WatchedResource | None]) -> None:
-        """Set the function that looks up the caches of a resource."""
-        self._shared.watched = watched
+        """Set the function that looks up the caches of a resource, before any call of `for_run`."""
+        self._watched = watched
 
     def watches(self, resource: Resource) -> bool:
         """Return whether a resource is watched, in which case the cache keeps the responses to writes."""
-        return self._shared.watched(resource) is not None
+        return self._watched(resource) is not None
 
     def unobserved(self) -> Writer:
-        """
-        Return a `Writer` for the Kubernetes Events that opkit itself posts, which does not report its writes to
-        observers.
-        """
-        shared = self._shared
-        writer = Writer(shared.cluster, Observer(), shared.leader_state, shared.counts)
-        writer._shared.in_flight = shared.in_flight
+        """Return a `Writer` that does not report its writes to observers, for opkit's own Kubernetes Events."""
+        writer = Writer(self.server, Observer(), self._leader_state, self._counts)
+        writer._waiting = self._waiting
         return writer
 
     def for_run(self, uid: str = "") -> Writer:
@@ -290,7 +223,10 @@ class Writer:
         Return a `Writer` for one handler call. Once leadership or the claim on the object with this UID is lost, it
         rejects all writes, even if that is regained.
         """
-        return _RunWriter(self._shared, self._shared.leader_state.period_of(uid))
+        writer = copy.copy(self)
+        writer._skips = {}
+        writer._period = self._leader_state.period_of(uid)
+        return writer
 
     @property
     def has_expired(self) -> bool:
@@ -299,7 +235,7 @@ class Writer:
 
     def check_leading(self) -> None:
         """Raise `ApiError` if this replica may no longer write."""
-        self._shared.leader_state.check(self._period)
+        self._leader_state.check(self._period)
 
     def abandon(self, period: Period | None = None) -> None:
         """
@@ -307,22 +243,24 @@ class Writer:
 
         They raise `ApiError`, and the outcome of the writes is unknown.
         """
-        self._shared.in_flight.abandon(period)
+        for task in [task for task, its_period in self._waiting.items() if period in (None, its_period)]:
+            task.cancel()
+            del self._waiting[task]
 
     def newest(self, resource: Resource, raw: Raw) -> Raw:
         """Return the newest cached body with the same UID, or `raw` if there is none."""
-        watched, meta, uid = self._shared.watched(resource), metadata(raw), identity(raw)
+        watched, meta, uid = self._watched(resource), metadata(raw), identity(raw)
         bodies = watched.bodies(meta["name"], meta.get("namespace")) if watched is not None else ()
         return next((body for body in bodies if identity(body) == uid), raw)
 
     def cached(self, resource: Resource, name: str, namespace: str | None) -> Sequence[Raw]:
         """Return the cached bodies with this name, which may have only their metadata."""
-        watched = self._shared.watched(resource)
+        watched = self._watched(resource)
         return (watched.bodies(name, namespace) or watched.partial_bodies(name, namespace)) if watched else ()
 
     def cached_whole(self, resource: Resource, name: str, namespace: str | None) -> Sequence[Raw]:
         """Return the cached bodies with this name, except those that have only their metadata."""
-        watched = self._shared.watched(resource)
+        watched = self._watched(resource)
         return watched.bodies(name, namespace) if watched else ()
 
     async def patch(
@@ -348,7 +286,7 @@ class Writer:
         body. A patch of a subresource other than the status is never skipped, and its response is not cached.
         With `check`, the patch is applied only to a state of the target for which that function returns no error.
         """
-        watched = self._shared.watched(resource)
+        watched = self._watched(resource)
         bodies = watched.bodies(name, namespace) if watched is not None else ()
         if target is not None and watched is not None and bodies:
             cached, bodies = await self._cached_target(resource, target, watched, bodies)
@@ -362,20 +300,44 @@ class Writer:
             else:  # check every store, because one may lag
                 self._skipped(watched, write, bodies[0])
                 return bodies[0]
-        send = functools.partial(
-            self._shared.cluster.patch, resource, name, namespace, type=type, subresource=subresource, manager=manager
-        )
         if not is_cached:
-            request = functools.partial(send, patch) if target is None else _PinnedPatch(self, write, target, send).send
-            response = await self._send_uncached(write, request, written_by)
-            self._settled(watched, write, response)
-            return response
-        if target is None:
-            return await self._send(write, functools.partial(send, patch), watched, written_by, manager)
-        if check is not None and (conflict := check(target)) is not None:
+            check = None
+        if target is not None and check is not None and (conflict := check(target)) is not None:
             raise conflict
-        pinned = _PinnedPatch(self, write, target, send, check)
-        return await self._send(write, pinned.send, watched, written_by, manager, pinned=pinned)
+        send = functools.partial(
+            self.server.patch, resource, name, namespace, type=type, subresource=subresource, manager=manager
+        )
+        with self.sending(write, written_by, manager) as exchange:
+            if target is None:
+                exchange.response = await send(patch)
+            else:
+                exchange.sent, exchange.response = await self._send_pinned(send, write, target, check)
+        return exchange.response
+
+    async def _send_pinned(
+        self, send: Callable[[Raw | Sequence[Raw]], Awaitable[Raw]], write: Write, known: Raw, check: _Check | None
+    ) -> tuple[Raw | Sequence[Raw], Raw]:
+        """
+        Send a patch to the object `known`, and never to a recreated one. Retry if only the resource version was stale.
+
+        Return the patch with its last precondition, and the response.
+        """
+        is_exact = check is not None and write.subresource is None
+        for tries_left in reversed(range(_TRIES)):
+            pinned = with_precondition(write.body, known, write.subresource, is_exact=is_exact)
+            try:
+                return pinned, await send(pinned)
+            except ApiError as error:
+                if error.status not in (409, 422) or own_conflict(error, write.body) or is_unparsable(error):
+                    raise
+                # The check must not need a permission that the patch alone does not.
+                found = await self.read_after_rejection(error, write.resource, known, may_list=is_exact)
+                if not tries_left or version_of(found) == version_of(known) or _has_version(write.body):
+                    raise  # the patch itself was rejected
+                if check is not None and (conflict := check(found)) is not None:
+                    raise conflict from None
+                known = found
+        raise AssertionError("unreachable: the last attempt to send the patch returns or raises")
 
     async def _cached_target(
         self, resource: Resource, target: Raw, watched: WatchedResource, bodies: Sequence[Raw]
@@ -405,9 +367,7 @@ class Writer:
         """
         meta = metadata(raw)
         try:
-            found = await self.cancellable(
-                lambda: self._shared.cluster.get(resource, meta["name"], meta.get("namespace"))
-            )
+            found = await self.cancellable(lambda: self.server.get(resource, meta["name"], meta.get("namespace")))
         except NotFound as error:
             if not error.is_about_an_object:
                 raise
@@ -419,7 +379,7 @@ class Writer:
     async def list_live(self, resource: Resource, namespace: str | None, labels: str | None = None) -> Sequence[Raw]:
         """List objects from the API server, and update `forbidden_lists`. Raises `ApiError`."""
         try:
-            found = await self.cancellable(lambda: self._shared.cluster.list(resource, namespace, labels))
+            found = await self.cancellable(lambda: self.server.list(resource, namespace, labels))
         except Forbidden as error:
             if not is_not_leading(error):
                 self.forbidden_lists.note_failure(resource, namespace)
@@ -436,7 +396,7 @@ class Writer:
                 raise
         meta = metadata(raw)
         request = functools.partial(
-            self._shared.cluster.list, resource, meta.get("namespace"), None, f"metadata.name={meta['name']}"
+            self.server.list, resource, meta.get("namespace"), None, f"metadata.name={meta['name']}"
         )
         for found in await self.cancellable(request):
             if identity(found) == identity(raw):
@@ -446,7 +406,7 @@ class Writer:
     async def refresh(self, resource: Resource, raw: Raw) -> Raw:
         """Read an object as `get_or_list` does, and cache the result like the response to a write."""
         name, namespace, found = metadata(raw)["name"], metadata(raw).get("namespace"), None
-        if (watched := self._shared.watched(resource)) is None:
+        if (watched := self._watched(resource)) is None:
             return await self.get_live(resource, raw)
         watched.begin_write(name, namespace)
         try:
@@ -457,7 +417,7 @@ class Writer:
 
     def require_read(self, resource: Resource, raw: Raw) -> None:
         """Have an object read before its next run, unless the response to a write shows its state first."""
-        if (watched := self._shared.watched(resource)) is not None:
+        if (watched := self._watched(resource)) is not None:
             watched.mark_stale(metadata(raw)["name"], metadata(raw).get("namespace"))
 
     async def read_after_rejection(
@@ -473,7 +433,7 @@ class Writer:
 
     async def preferred_version(self, resource: Resource) -> Resource:
         """Return the server's preferred version of a kind. Raises `NotFound` if none is served."""
-        return await self._shared.cluster.resolve(ResourceSelector(resource.plural, resource.group))
+        return await self.server.resolve(ResourceSelector(resource.plural, resource.group))
 
     async def create(
         self,
@@ -486,33 +446,11 @@ class Writer:
     ) -> Raw:
         """Create an object. Raises `AlreadyExists`."""
         if may_have_null(body):
-            body = await self._shared.unset.omit(resource, body)
+            body = await self.unset.omit(resource, body)
         write = Write("create", resource, metadata(body).get("name"), namespace, None, body)
-        request = functools.partial(self._shared.cluster.create, resource, body, namespace, manager=manager)
-        return await self._send(write, request, self._shared.watched(resource), written_by, manager, created=True)
-
-    async def apply(
-        self,
-        resource: Resource,
-        name: str,
-        namespace: str | None,
-        body: Raw,
-        *,
-        manager: str,
-        written_by: WrittenBy | None = EVERYONE,
-        send: Callable[[], Awaitable[Raw]] | None = None,
-    ) -> Raw:
-        """Server-side apply an object. `send` replaces the plain request, and may retry it. Raises `Conflict`."""
-        self._skips.get((resource, namespace, name), {}).pop(manager, None)
-        watched = self._shared.watched(resource)
-        # The response does not say whether the object is new. Assume so if it is not cached.
-        created = watched is not None and not self.cached(resource, name, namespace)
-        send = send or functools.partial(
-            self._shared.cluster.apply, resource, name, namespace, body, manager=manager, force=False
-        )
-        return await self._send(
-            Write("apply", resource, name, namespace, None, body), send, watched, written_by, manager, created=created
-        )
+        with self.sending(write, written_by, manager) as exchange:
+            exchange.response = await self.server.create(resource, body, namespace, manager=manager)
+        return exchange.response
 
     def skip_apply(self, comparison: SkippedApply, child: Raw, written_by: WrittenBy | None) -> None:
         """Record an apply that is not sent, because it would not change a child."""
@@ -520,8 +458,8 @@ class Writer:
         meta = comparison.manifest["metadata"]
         write = Write("apply", comparison.resource, meta["name"], meta.get("namespace"), None, comparison.manifest)
         self._skips.setdefault((write.resource, write.namespace, write.name), {})[comparison.manager] = comparison
-        self._skipped(self._shared.watched(write.resource), write, child)
-        for listener in self._shared.skip_listeners:
+        self._skipped(self._watched(write.resource), write, child)
+        for listener in self.skip_listeners:
             listener(write, written_by)
 
     async def replace(
@@ -535,9 +473,9 @@ class Writer:
         manager: str | None = None,
     ) -> Raw:
         """Replace an object. Raises `Conflict` if it has changed since the body was read."""
-        write = Write("replace", resource, name, namespace, None, body)
-        request = functools.partial(self._shared.cluster.replace, resource, name, namespace, body, manager=manager)
-        return await self._send(write, request, self._shared.watched(resource), written_by, manager)
+        with self.sending(Write("replace", resource, name, namespace, None, body), written_by, manager) as exchange:
+            exchange.response = await self.server.replace(resource, name, namespace, body, manager=manager)
+        return exchange.response
 
     async def delete(
         self,
@@ -552,142 +490,96 @@ class Writer:
         written_by: WrittenBy | None = None,
     ) -> Raw:
         """Delete an object; with `uid` or `version`, only if it has that UID or resource version."""
-        # Expect no echo: every controller must see a deletion, including the one that requested it.
-        write = Write("delete", resource, name, namespace, None, None)
-        request = functools.partial(
-            self._shared.cluster.delete, resource, name, namespace, uid=uid, propagation=propagation
-        )
-        if version is not None:
-            request = functools.partial(request, version=version)
-        if grace_period is not None:
-            request = functools.partial(request, grace_period=grace_period)
-        response = await self._send_uncached(write, request, written_by)
-        self._settled(self._shared.watched(resource), write, response)
-        return response
+        with self.sending(Write("delete", resource, name, namespace, None, None), written_by) as exchange:
+            exchange.response = await self.server.delete(
+                resource, name, namespace, uid=uid, version=version, propagation=propagation, grace_period=grace_period
+            )
+        return exchange.response
 
     async def post(
         self, resource: Resource, name: str, namespace: str | None, subresource: str, body: Raw, *, manager: str
     ) -> Raw:
         """Post a body, such as an Eviction, to a subresource of an object, and return the response."""
         send = functools.partial(
-            self._shared.cluster.create,
-            resource,
-            namespace=namespace,
-            name=name,
-            subresource=subresource,
-            manager=manager,
+            self.server.create, resource, namespace=namespace, name=name, subresource=subresource, manager=manager
         )
-
-        async def request() -> Raw:
+        with self.sending(Write("create", resource, name, namespace, subresource, body), None) as exchange:
             try:
-                return await send(body)
+                exchange.response = await send(body)
             except ApiError as error:
                 # Kubernetes 1.21 and older know only the beta version.
                 if error.status != 400 or 'no kind "Eviction" is registered' not in error.message:
                     raise
-            self.check_leading()
-            return await send({**body, "apiVersion": "policy/v1beta1"})
+            if exchange.response is None:
+                self.check_leading()
+                exchange.response = await send({**body, "apiVersion": "policy/v1beta1"})
+        return exchange.response
 
-        return await self._send_uncached(Write("create", resource, name, namespace, subresource, body), request, None)
-
-    async def _send_uncached(
-        self, write: Write, request: Callable[[], Awaitable[Raw]], written_by: WrittenBy | None
-    ) -> Raw:
+    @contextlib.contextmanager
+    def sending(self, write: Write, written_by: WrittenBy | None, manager: str | None = None) -> Iterator[Exchange]:
         """
-        Send a write whose response may not be the object, and therefore stays out of the caches.
+        Fence, count and cache the write that the block sends to `server`. The block sets the exchange's response.
 
-        Its watch event is not ignored as the operator's own write, as for a deletion.
+        It may send several requests, and must call `check_leading` before each further write.
         """
         self.check_leading()
-        if self._shared.reports_writes:
-            self._shared.observer.on_write(write)
-        if (watched := self._shared.watched(write.resource)) is not None:
+        if self._reports_writes:
+            self._observer.on_write(write)
+        if write.verb == "apply" and manager is not None:
+            self._skips.get((write.resource, write.namespace, write.name), {}).pop(manager, None)
+        exchange = Exchange(write.body, written_by)
+        watched = self._watched(write.resource)
+        is_post = write.verb == "create" and write.subresource is not None
+        caching: contextlib.AbstractContextManager[None] = contextlib.nullcontext()
+        if watched is not None and (is_post or write.verb == "delete" or write.subresource not in _CACHED):
+            # The response may not be the object. Every controller gets the watch event, also the one that caused it.
             watched.mark_stale(write.name, write.namespace)
-        return await self._request(write, request, written_by)
+        elif watched is not None and write.name is None:
+            caching = _caching_unnamed(watched, exchange)
+        elif watched is not None:
+            caching = self._caching(watched, write, exchange, manager)
+        with caching, self._reporting(write, exchange), self._abortable():
+            yield exchange
+        if exchange.response is not None and not is_post:
+            self._settled(watched, write, exchange.response)
 
-    async def _send(
-        self,
-        write: Write,
-        request: Callable[[], Awaitable[Raw]],
-        watched: WatchedResource | None,
-        written_by: WrittenBy | None,
-        manager: str | None,
-        created: bool = False,
-        pinned: _PinnedPatch | None = None,
-    ) -> Raw:
-        self.check_leading()
-        begun = _now()
-        if self._shared.reports_writes:
-            self._shared.observer.on_write(write)
-        if watched is None or write.name is None:
-            response = await self._request(write, request, written_by)
-            if watched is not None:  # the server generated the name, so its events could not be held back
-                _settle_unnamed(watched, response, written_by, begun)
-            self._settled(watched, write, response)
-            return response
-        watched.begin_write(write.name, write.namespace)
-        settled: Raw | None = None
+    @contextlib.contextmanager
+    def _caching(
+        self, watched: WatchedResource, write: Write, exchange: Exchange, manager: str | None
+    ) -> Iterator[None]:
+        """Hold back the watch events of an object during a write, and then give the response to the caches."""
+        name, namespace = write.name, write.namespace
+        assert name is not None
+        begun = asyncio.get_running_loop().time()
+        # The response to an apply does not say whether the object is new. Assume so if it is not cached.
+        created = write.verb == "create" or (write.verb == "apply" and not self.cached(write.resource, name, namespace))
+        written_by = exchange.written_by
+        response = None
+        watched.begin_write(name, namespace)
         try:
-            settled = await self._request(write, request, written_by)
-            sent = write.body if pinned is None else pinned.patch
-            known = watched.bodies(write.name, write.namespace)
-            skips = self._skips.get((write.resource, write.namespace, write.name), {}).values()
-            if not all(skip.holds_for(settled) for skip in skips):
+            yield
+            response = exchange.response
+            assert response is not None
+            skips = self._skips.get((write.resource, namespace, name))
+            if skips and not all(skip.holds_for(response) for skip in skips.values()):
                 written_by = None  # the skip was based on a stale cache, and this event may be the only sign of that
-            elif not created and not is_ours(sent, write.subresource, known, settled):
+            elif not created and not _is_own_change(watched, write, exchange, manager):
                 written_by = None
-            elif not created and not known and (partial := watched.partial_bodies(write.name, write.namespace)):
-                # Without the old content, only managedFields can show that another client did not change it.
-                is_certain = is_last_writer(settled, manager) and is_ours(sent, None, partial, cached_metadata(settled))
-                if written_by is not None and (written_by == EVERYONE or written_by[1] == identity(settled)):
-                    is_certain = is_certain or _had_effect(sent, partial, settled)
-                written_by = written_by if is_certain else None
         except ApiError as error:
             if error.status == 409 and isinstance(write.body, dict) and metadata(write.body).get("name"):
                 watched.track([write.body], begun)  # the object exists
             raise
         finally:
-            watched.end_write(write.name, write.namespace, settled, written_by=written_by, created=created)
-        watched.track([settled], begun)
-        self._settled(watched, write, settled)
-        return settled
+            watched.end_write(name, namespace, response, written_by=written_by, created=created)
+        watched.track([response], begun)
 
-    def record(self, sent: ClientWrite, written_by: WrittenBy | None) -> None:
-        """
-        Report a write that a handler sent with the `kubernetes` or pykube library, so that `secondary()` reflects it.
-        """
-        watched = self._shared.watched(sent.resource)
-        if watched is None and sent.response is None:
-            return
-        if watched is not None and (sent.name or sent.verb == "delete"):
-            version = version_number(sent.response) if sent.verb != "delete" else None
-            watched.mark_stale(sent.name, sent.namespace, version or UNKNOWN)
-        if sent.is_confirmed and sent.response is None:
-            # Don't tie it to the reconcile, or a handler that scales an object and then calls `secondary()` would
-            # always fail.
-            written_by = None
-        write = Write(sent.verb, sent.resource, sent.name, sent.namespace, sent.subresource, None)
-        for listener in self._shared.listeners:
-            listener(write, sent.response, written_by)
-        if watched is not None and sent.response is not None and sent.verb != "delete":
-            watched.track([sent.response], _now() - (time.monotonic() - sent.began))
-
-    async def read(self, resource: Resource, request: Callable[[], Awaitable[Sequence[Raw]]]) -> Sequence[Raw]:
-        """
-        Send a handler's get or list request, and remember the objects so that a later list can reveal their deletion.
-        """
-        begun = _now()
-        found = await self.cancellable(request)
-        if (watched := self._shared.watched(resource)) is not None:
-            watched.track(found, begun)
-        return found
-
-    async def _request(self, write: Write, request: Callable[[], Awaitable[Raw]], written_by: WrittenBy | None) -> Raw:
-        """Send a write, count its result and notify the listeners."""
+    @contextlib.contextmanager
+    def _reporting(self, write: Write, exchange: Exchange) -> Iterator[None]:
+        """Count the result of a write, complete its error, and notify the listeners."""
         result, response, is_rejected = "failed", None, False
         try:
-            response = await self._shared.in_flight.send(request, self._period or self._shared.leader_state.period)
-            result = "sent"
+            yield
+            result, response = "sent", exchange.response
         except ApiError as error:
             is_rejected = not has_unknown_outcome(error)
             redact_marked(error, write.body)
@@ -701,51 +593,109 @@ class Writer:
             is_rejected = True
             raise
         finally:
-            self._shared.counts[write.resource.kind_name, write.verb, result] += 1
-            written: Raw | None = response
+            self._counts[write.resource.kind_name, write.verb, result] += 1
+            written_by = exchange.written_by
             if write.subresource not in _CACHED and response and response.get("kind") != write.resource.kind:
-                written = written_by = None  # a Scale or a Status does not show the object; see `record`
-            for listener in () if is_rejected else self._shared.listeners:
-                listener(write, written, written_by)
-        return response
+                response = written_by = None  # a Scale or a Status does not show the object; see `record`
+            for listener in () if is_rejected else self.listeners:
+                listener(write, response, written_by)
 
-    def cancellable[T](self, request: Callable[[], Awaitable[T]]) -> Awaitable[T]:
+    @contextlib.contextmanager
+    def _abortable(self) -> Iterator[None]:
+        """Raise `ApiError` from the requests in the block if `abandon` is called, which takes no extra task."""
+        task = asyncio.current_task()
+        if task is None or task in self._waiting:  # an enclosing request covers this one
+            yield
+            return
+        earlier_cancellations = task.cancelling()
+        period = self._waiting[task] = self._period or self._leader_state.period
+        try:
+            yield
+        except asyncio.CancelledError:
+            if task in self._waiting or task.cancelling() > earlier_cancellations + 1:
+                raise  # the task itself is cancelled
+            raise self._leader_state.rejection(period) from None
+        finally:
+            if task in self._waiting:
+                del self._waiting[task]
+            else:
+                task.uncancel()
+
+    def record(self, sent: ClientWrite, written_by: WrittenBy | None) -> None:
         """
-        Send an API request in a way that lets opkit cancel it when leadership is lost, even for a handler in a thread.
+        Report a write that a handler sent with the `kubernetes` or pykube library, so that `secondary()` reflects it.
         """
-        state = self._shared.leader_state
-        return self._shared.in_flight.send(request, self._period or state.period) if state.is_elected else request()
+        watched = self._watched(sent.resource)
+        if watched is None and sent.response is None:
+            return
+        if watched is not None and (sent.name or sent.verb == "delete"):
+            version = version_number(sent.response) if sent.verb != "delete" else None
+            watched.mark_stale(sent.name, sent.namespace, version or UNKNOWN)
+        if sent.is_confirmed and sent.response is None:
+            # Don't tie it to the reconcile, or a handler that scales an object and then calls `secondary()` would
+            # always fail.
+            written_by = None
+        write = Write(sent.verb, sent.resource, sent.name, sent.namespace, sent.subresource, None)
+        for listener in self.listeners:
+            listener(write, sent.response, written_by)
+        if watched is not None and sent.response is not None and sent.verb != "delete":
+            watched.track([sent.response], asyncio.get_running_loop().time() - (time.monotonic() - sent.began))
+
+    async def read(self, resource: Resource, request: Callable[[], Awaitable[Sequence[Raw]]]) -> Sequence[Raw]:
+        """
+        Send a handler's get or list request, and remember the objects so that a later list can reveal their deletion.
+        """
+        begun = asyncio.get_running_loop().time()
+        found = await self.cancellable(request)
+        if (watched := self._watched(resource)) is not None:
+            watched.track(found, begun)
+        return found
+
+    async def cancellable[T](self, request: Callable[[], Awaitable[T]]) -> T:
+        """Send an API request that opkit cancels when leadership is lost, even for a handler in a thread."""
+        if not self._leader_state.is_elected:
+            return await request()
+        with self._abortable():
+            return await request()
 
     def _skipped(self, watched: WatchedResource | None, write: Write, cached: Raw) -> None:
         self._settled(watched, write, cached, sent=False, why="would change nothing")
-        self._shared.observer.on_skipped_write(write)
-        self._shared.counts[write.resource.kind_name, write.verb, "skipped"] += 1
+        self._observer.on_skipped_write(write)
+        self._counts[write.resource.kind_name, write.verb, "skipped"] += 1
 
     def _settled(
         self, watched: WatchedResource | None, write: Write, body: Raw, *, sent: bool = True, why: str = ""
     ) -> None:
         if metadata(body).get("name"):
-            observer = watched.observer if watched is not None else self._shared.observer
+            observer = watched.observer if watched is not None else self._observer
             observer.on_settled_write(identity(body), write, sent, why)
 
 
-class _RunWriter(Writer):
-    """Send the API writes of one handler call, with the shared state of the operator's `Writer`."""
+def _is_own_change(watched: WatchedResource, write: Write, exchange: Exchange, manager: str | None) -> bool:
+    """Return whether a write has certainly made all the changes between the cached object and the response."""
+    sent, response, written_by = exchange.sent, exchange.response, exchange.written_by
+    assert write.name is not None and response is not None
+    known = watched.bodies(write.name, write.namespace)
+    if not is_ours(sent, write.subresource, known, response):
+        return False
+    if known or not (partial := watched.partial_bodies(write.name, write.namespace)):
+        return True
+    # Without the old content, only managedFields can show that another client did not change it.
+    if is_last_writer(response, manager) and is_ours(sent, None, partial, cached_metadata(response)):
+        return True
+    is_own_object = written_by is not None and (written_by == EVERYONE or written_by[1] == identity(response))
+    return is_own_object and _had_effect(sent, partial, response)
 
-    def __init__(self, shared: _SharedState, period: Period) -> None:
-        self._shared = shared
-        self._skips = {}
-        self._period = period
 
-
-def _now() -> float:
-    return asyncio.get_running_loop().time()
-
-
-def _settle_unnamed(watched: WatchedResource, response: Raw, written_by: WrittenBy | None, begun: float) -> None:
-    meta = metadata(response)
+@contextlib.contextmanager
+def _caching_unnamed(watched: WatchedResource, exchange: Exchange) -> Iterator[None]:
+    """Cache an object whose name the server generates, so that its watch events can't be held back."""
+    begun = asyncio.get_running_loop().time()
+    yield
+    assert exchange.response is not None
+    meta = metadata(exchange.response)
     name, namespace = meta.get("name"), meta.get("namespace")
     if name and not watched.bodies(name, namespace) and not watched.partial_bodies(name, namespace):
         watched.begin_write(name, namespace)
-        watched.end_write(name, namespace, response, written_by=written_by, created=True)
-        watched.track([response], begun)
+        watched.end_write(name, namespace, exchange.response, written_by=exchange.written_by, created=True)
+        watched.track([exchange.response], begun)

@@ -44,7 +44,7 @@ def test_opkit_run_reads_the_documented_variables(monkeypatch):
 def test_declared_handler_arguments_match_those_a_run_provides():
     given = set(inspect.signature(Run).parameters) - {"raw", "controller", "tools", "number", "has_default_timeout"}
     given |= {"errors"} & set(Run.__annotations__)  # set only if there are errors
-    given |= set(Run.makers) - {"calls", "used_external_fields"}
+    given |= set(Run.makers) - {"call", "calls"}
     given.remove("collector_wait")  # for `cluster`, not for handlers
     assert given == HandlerRole.DELETE.known | HandlerRole.INVALID.known
     assert set(ARGUMENTS) == {name for role in HandlerRole for name in role.known}

@@ -9,7 +9,7 @@ import pytest
 import opkit
 from opkit._apiserver.writes.options import Options
 from opkit._runtime.apply import apply_comparison
-from opkit._runtime.children.executor import Executor
+from opkit._runtime.children import comparer, writes
 from opkit.testing import FakeEventInjector
 from tests.support.sizes import seeds
 from tests.support.work import count_calls
@@ -36,7 +36,7 @@ def env(*names):
 
 def without_shapes(patch):
     """Leave every apply to the full comparison, and let that remember nothing."""
-    patch.setattr(Executor, "compare_unmarked", lambda *_: None)
+    patch.setattr(comparer, "compare_unmarked", lambda *_: None)
     patch.setattr(apply_comparison, "_digest", lambda *_: None)
 
 
@@ -169,7 +169,7 @@ def history(seed):
 @pytest.mark.parametrize("seed", seeds(40))
 @pytest.mark.full(keep=2)
 def test_shapes_skip_exactly_what_the_full_comparison_skips(seed, monkeypatch, mocker):
-    skip = mocker.spy(Executor, "skip")
+    skip = mocker.spy(writes, "skip")
     with_shapes = history(seed)
     assert skip.called
     without_shapes(monkeypatch)

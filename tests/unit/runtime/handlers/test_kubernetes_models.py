@@ -38,10 +38,10 @@ def problems(registry):
 @pytest.fixture
 def newer_server(monkeypatch):
     """Give each Pod that `cluster` reads some fields that no client knows, and return what the operator replaces."""
-    from opkit._runtime.children.executor import Executor
-    from opkit._runtime.children.targets import Targets
+    from opkit._runtime.children import writes
+    from opkit._runtime.children.call import HandlerCall
 
-    get = Targets.get
+    get = HandlerCall.get
     written = []
 
     async def get_with_more(self, *arguments):
@@ -50,11 +50,12 @@ def newer_server(monkeypatch):
         pod["spec"]["containers"][0]["future"] = True
         return pod
 
-    async def replace(self, resource, manifest):
+    async def replace(call, resource, manifest):
         written.append(manifest)
+        return manifest
 
-    monkeypatch.setattr(Targets, "get", get_with_more)
-    monkeypatch.setattr(Executor, "replace", replace)
+    monkeypatch.setattr(HandlerCall, "get", get_with_more)
+    monkeypatch.setattr(writes, "replace", replace)
     return written
 
 

@@ -8,6 +8,7 @@ import pytest
 from opkit import Resource
 from opkit._leaderelection.leader_state import LeaderState
 from opkit._runtime.cache.store import EVERYONE
+from opkit._runtime.observers.observer import Write
 from opkit._runtime.writer.field_managers import field_manager
 from opkit._runtime.writer.writer import ObjectGone, Writer
 from opkit.errors import AlreadyExists, ApiError, Forbidden, NotFound
@@ -62,15 +63,11 @@ class Harness(Observer):
         self.requests.append(("create", body))
         return self._answer(self.answers)
 
-    async def apply(self, resource, name, namespace, body, *, manager, force):
-        self.requests.append(("apply", body))
-        return self._answer(self.answers)
-
     async def replace(self, resource, name, namespace, body, *, manager):
         self.requests.append(("replace", body))
         return self._answer(self.answers)
 
-    async def delete(self, resource, name, namespace, *, uid, propagation):
+    async def delete(self, resource, name, namespace, *, uid, propagation, version, grace_period):
         assert propagation == "background"
         self.requests.append(("delete", uid))
         return self._answer(self.answers)
@@ -108,6 +105,10 @@ class Harness(Observer):
         self.observed.append(f"skipped {write.verb}")
 
     # Test helpers.
+
+    async def send_apply(self, body, written_by=EVERYONE):
+        with self.writer.sending(Write("apply", WEBAPPS, "shop", "ns", None, body), written_by, "me") as exchange:
+            exchange.response = self._answer(self.answers)
 
     def send(self, patch, name="shop", **options):
         options.setdefault("written_by", MINE)
@@ -180,7 +181,7 @@ def test_standby_sends_no_write(verb):
             case "create":
                 asyncio.run(writes.create(WEBAPPS, webapp(), "ns"))
             case "apply":
-                asyncio.run(writes.apply(WEBAPPS, "shop", "ns", webapp(), manager="me"))
+                asyncio.run(harness.send_apply(webapp()))
             case "replace":
                 asyncio.run(writes.replace(WEBAPPS, "shop", "ns", webapp()))
             case "delete":
@@ -369,14 +370,8 @@ def test_status_response_is_not_treated_as_an_object():
 def test_apply_of_an_uncached_object_counts_as_a_create(is_known):
     body = webapp(spec={"n": 1})
     harness = Harness(body, shown=[webapp(spec={"n": 2}, other=1)] if is_known else [])
-    asyncio.run(harness.writer.apply(WEBAPPS, "shop", "ns", LABEL, manager="me", written_by=MINE))
+    asyncio.run(harness.send_apply(LABEL, written_by=MINE))
     assert harness.ended == [("shop", body, None if is_known else MINE, not is_known)]
-
-
-def test_apply_of_an_unwatched_resource_is_sent():
-    harness = Harness(webapp(), is_watched=False)
-    asyncio.run(harness.writer.apply(WEBAPPS, "shop", "ns", LABEL, manager="me"))
-    assert harness.sent() == [LABEL]
 
 
 @pytest.mark.parametrize(
@@ -398,7 +393,7 @@ def test_objects_in_write_responses_are_tracked(verb, answer, met):
         elif verb == "replace":
             await harness.writer.replace(WEBAPPS, "shop", "ns", webapp())
         else:
-            await harness.writer.apply(WEBAPPS, "shop", "ns", webapp(), manager="m")
+            await harness.send_apply(webapp())
 
     with contextlib.suppress(ApiError):
         asyncio.run(send())
@@ -434,7 +429,7 @@ def test_write_of_no_controller_is_suppressed_for_all_controllers(verb):
         case "replace":
             asyncio.run(harness.writer.replace(WEBAPPS, "shop", "ns", webapp()))
         case "apply":
-            asyncio.run(harness.writer.apply(WEBAPPS, "shop", "ns", LABEL, manager="me"))
+            asyncio.run(harness.send_apply(LABEL))
     assert harness.echo_for() == EVERYONE
 
 

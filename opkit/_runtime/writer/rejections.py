@@ -1,4 +1,4 @@
-"""Report a body that the API server can't parse as `Invalid`, with the field (rule 7.14)."""
+"""Read which fields a rejection is about, and report a body that the server can't parse as `Invalid` (rule 7.14)."""
 
 import re
 
@@ -15,9 +15,36 @@ _MAX_NAMED = 5
 _PREFIX = "the server can't parse"
 
 
+_FREE_FORM = (("labels",), ("annotations",))
+
+Place = tuple[str, ...]
+"""A path as validation errors have it: field names and list indexes."""
+
+
 def causes_of(error: ApiError) -> list[Raw]:
     """Return the causes in an error's details."""
     return [cause for cause in error.details.get("causes") or () if isinstance(cause, dict)]
+
+
+def is_validation_error(error: ApiError) -> bool:
+    """Return whether the server has rejected the content of an object, rather than a precondition."""
+    places = places_of(error)
+    return bool(places) and not any(place[:1] == ("metadata",) and place[1:2] not in _FREE_FORM for place in places)
+
+
+def places_of(error: ApiError) -> list[Place]:
+    """Return the field that each cause of a validation error names, or nothing for another error."""
+    if is_duplicate_node_port(error):
+        return [("spec", "ports", "0", "nodePort")]
+    causes = causes_of(error) if error.status == 422 else []
+    fields = (str(cause.get("field") or "").removeprefix("<nil>") for cause in causes)
+    steps = (re.findall(r"\[([^\]]+)\]|([^.\[\]]+)", field) for field in fields)
+    return [tuple(index or name for index, name in found) for found in steps]
+
+
+def is_duplicate_node_port(error: ApiError) -> bool:
+    """Return whether the port allocator has failed, which runs before the validation and reports a server error."""
+    return error.status == 500 and "duplicate nodePort" in error.message
 
 
 def is_parse_error(error: ApiError) -> bool:
