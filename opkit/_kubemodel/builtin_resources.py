@@ -146,8 +146,6 @@ storagemigration.k8s.io
 
 
 class BuiltinResource(NamedTuple):
-    """Describe one row of the table."""
-
     group: str
     plural: str
     kind: str
@@ -203,5 +201,4 @@ BUILTIN_RESOURCES = _parse(_TABLE)
 
 
 def is_builtin(group: str, plural: str) -> bool:
-    """Return whether a resource is part of Kubernetes."""
     return any((builtin.group, builtin.plural) == (group, plural) for builtin in BUILTIN_RESOURCES)

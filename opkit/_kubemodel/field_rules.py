@@ -162,7 +162,6 @@ class TypeRules:
         return self._below.get("[]") or self._element_rules("[]", Field("", "", atomic=self._field.atomic))
 
     def _element_rules(self, start: str, field: Field) -> TypeRules:
-        """Return the merge rules of the elements of a list or map."""
         if start not in self._below:
             self._below[start] = TypeRules(self._type.removeprefix(start), field)
         return self._below[start]
@@ -179,7 +178,6 @@ def type_rules(type: str) -> TypeRules:
 
 @functools.cache
 def builtin_rules(api_version: str, kind: str) -> TypeRules:
-    """Return the merge rules of a built-in kind."""
     type = types.kind_type(api_version, kind)
     assert type is not None, f"the types of {api_version} {kind} are not known"
     return type_rules(type.name)

@@ -20,12 +20,10 @@ ENTRY_KEY = "fieldsV1"
 
 
 def tree_of(entry: Raw) -> Raw:
-    """Return the tree of an entry of `managedFields`."""
     return entry.get(ENTRY_KEY) or {}
 
 
 def with_tree(entry: Raw, tree: Raw) -> Raw:
-    """Return a copy of an entry of `managedFields` with another tree."""
     return {**entry, "fieldsType": "FieldsV1", ENTRY_KEY: tree}
 
 
@@ -35,7 +33,6 @@ def field(name: str) -> str:
 
 
 def path_of(*names: str) -> FieldPath:
-    """Return the path to a nested field."""
     return tuple(map(field, names))
 
 
@@ -52,7 +49,6 @@ def is_field(step: str) -> bool:
 
 
 def name_of(step: str) -> str:
-    """Return the name of the field that a step leads to."""
     return step.removeprefix(FIELD_PREFIX)
 
 
@@ -158,7 +154,6 @@ def _common_steps(tree: Raw, value: Any) -> Iterator[tuple[str, Any]]:
 
 
 def union(one: Raw, other: Raw) -> Raw:
-    """Return the fields that either tree has."""
     merged = {**one, **other}
     for step in one.keys() & other.keys():
         # An empty node stands for the field itself.

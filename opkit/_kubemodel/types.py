@@ -126,12 +126,10 @@ def field_type(type: str, name: str) -> str:
 
 
 def names() -> Iterator[str]:
-    """Yield the name of each Go type."""
     return (name for name in _lines() if " " not in name)
 
 
 def kinds() -> Iterator[tuple[str, str]]:
-    """Yield the apiVersion and kind of each built-in kind."""
     for name in _lines():
         version, _, kind = name.partition(" ")
         if kind:

@@ -53,7 +53,6 @@ def redact(text: str, *errors: BaseException | None) -> str:
 
 
 def summary_line(text: str, error: BaseException) -> str:
-    """Return the redacted first line of an error's text."""
     return next(iter(redact(text, error).strip().splitlines()), "")
 
 

@@ -63,7 +63,6 @@ def serialize(payload: Any, *, is_apply: bool = False) -> bytes:
 
 
 def without_nulls(value: Any) -> Any:
-    """Return a copy of decoded JSON without null fields, at any depth."""
     if isinstance(value, dict):
         return {key: without_nulls(item) for key, item in value.items() if item is not None}
     return [without_nulls(item) for item in value] if isinstance(value, list) else value

@@ -163,13 +163,11 @@ def obsolete_label_value(label: str) -> str:
 
 
 def installation_of(raw: Raw) -> str | None:
-    """Return the value of an object's installation label."""
     labels = metadata(raw).get("labels")
     return labels.get(INSTALLATION_LABEL) if isinstance(labels, dict) else None
 
 
 def annotation_of(raw: Raw, key: str) -> str | None:
-    """Return the value of an object's annotation."""
     annotations = metadata(raw).get("annotations")
     return annotations.get(key) if isinstance(annotations, dict) else None
 
@@ -189,11 +187,9 @@ def is_kept(raw: Raw) -> bool:
 
 
 def is_anchor(raw: Raw) -> bool:
-    """Return whether an object has the label of an anchor."""
     return ANCHOR_LABEL in (metadata(raw).get("labels") or ())
 
 
 def group_of(raw: Raw) -> str | None:
-    """Return the value of an object's group label."""
     labels = metadata(raw).get("labels")
     return labels.get(GROUP_LABEL) if isinstance(labels, dict) else None

@@ -141,7 +141,6 @@ def _key(prefix: str, field: str) -> str:
 
 
 def record_key(field: str) -> str:
-    """Return the name of the annotation for a status field."""
     return _key(EXTERNAL_PREFIX, field)
 
 
@@ -157,7 +156,6 @@ def mark_key(field: str) -> str:
 
 
 def stored_mark(raw: Raw, field: str) -> Any:
-    """Return the value of a field's mark, or `None`."""
     return (metadata(raw).get("annotations") or {}).get(mark_key(field))
 
 

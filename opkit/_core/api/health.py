@@ -16,7 +16,6 @@ NOT_OBSERVED = -1
 
 
 def observed_generation(raw: Raw) -> object:
-    """Return an object's `status.observedGeneration`, or `None`."""
     return value_at(raw, ("status", OBSERVED_GENERATION))
 
 

@@ -79,8 +79,6 @@ class InManifest(enum.Enum):
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Mark:
-    """Describe a label or an annotation."""
-
     part: Part
     key: str
     """The key or, if it ends with a dash, the prefix of several."""
@@ -91,7 +89,6 @@ class Mark:
     """Whether `cluster.sync` records in it whose child an object is."""
 
     def matches(self, key: str) -> bool:
-        """Return whether a key belongs to this mark."""
         return key.startswith(self.key) if self.key.endswith("-") else key == self.key
 
 

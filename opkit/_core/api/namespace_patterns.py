@@ -89,5 +89,4 @@ def matches(name: str, pattern: str) -> bool:
 
 
 def exact(patterns: Iterable[str]) -> frozenset[str]:
-    """Return the patterns that are plain names."""
     return frozenset(pattern for pattern in patterns if not set(pattern) & set("!*?,["))

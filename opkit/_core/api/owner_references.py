@@ -15,7 +15,6 @@ AlreadyTaken.__name__ = AlreadyOwned.__name__
 
 
 def controller_of(raw: Raw) -> Raw | None:
-    """Return the owner reference of an object's controller."""
     for one in references_of(raw):
         if one.get("controller"):
             return one
@@ -23,7 +22,6 @@ def controller_of(raw: Raw) -> Raw | None:
 
 
 def references_of(raw: Raw) -> Sequence[Raw]:
-    """Return an object's owner references."""
     return (raw.get("metadata") or {}).get("ownerReferences") or ()
 
 
@@ -46,7 +44,6 @@ def is_deleted_by_finalizer(raw: Raw) -> bool:
 
 
 def reference_to(raw: Raw, uid: str) -> Raw | None:
-    """Return an object's owner reference with this UID."""
     for one in references_of(raw):
         if one.get("uid") == uid:
             return one

@@ -30,7 +30,6 @@ def patch_of(fields: Fields) -> Raw:
 
 
 def without(patch: Raw, paths: Collection[Path]) -> Raw:
-    """Return a merge patch without some of its fields."""
     return patch_of({path: value for path, value in fields_of(patch) if path not in paths})
 
 
@@ -42,5 +41,4 @@ def value_at(body: Any, path: Iterable[str]) -> Any:
 
 
 def dotted(path: Path) -> str:
-    """Format a path for a message."""
     return ".".join(map(str, path))

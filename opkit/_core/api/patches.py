@@ -108,7 +108,6 @@ _Path = tuple[str, ...]
 
 
 def _at(body: Any, steps: Sequence[str]) -> Any:
-    """Return the value at a path through nested maps, or `_MISSING`."""
     for step in steps:
         body = body.get(step, _MISSING) if isinstance(body, dict) else _MISSING
     return body

@@ -253,8 +253,6 @@ def _parse_values(tokens: _Tokens) -> list[str]:
 
 
 class _Tokens:
-    """Tokenize a label selector."""
-
     def __init__(self, text: str) -> None:
         self._text = text
         self._tokens = [sign or word for sign, word in _TOKEN.findall(text)]
@@ -328,7 +326,6 @@ class FieldSelector:
 
 
 def _split_terms(text: str) -> list[str]:
-    """Split a selector at unescaped commas."""
     return re.findall(r"(?:\\.|[^,\\]|\\\Z)+", text, re.DOTALL)
 
 

@@ -61,7 +61,6 @@ class ToolMark:
     """A function that returns whether a child keeps the key as if it were its own."""
 
     def value_in(self, raw: Raw) -> object:
-        """Return an object's value for the key."""
         values = metadata(raw).get(self.part)
         return values.get(self.key) if isinstance(values, dict) else None
 

@@ -86,7 +86,6 @@ class WatchOptions(NamedTuple):
         return self.selects_labels(raw) and (self.field_selector is None or _fields(self.field_selector).matches(raw))
 
     def selects_labels(self, raw: Raw) -> bool:
-        """Return whether an object matches the label selector."""
         return self.label_selector is None or _labels(self.label_selector).matches(metadata(raw).get("labels"))
 
     def __str__(self) -> str:

@@ -55,7 +55,6 @@ class SizedDict[K, V](dict[K, V]):
         self._sizes: collections.deque[tuple[K, int]] = collections.deque()
 
     def put(self, key: K, value: V, size: int) -> None:
-        """Add an entry with a new key."""
         self._free -= size
         while self._free < 0 and self._sizes:
             oldest, freed = self._sizes.popleft()

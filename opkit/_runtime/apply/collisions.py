@@ -201,7 +201,6 @@ def _contains(stored: Any, wanted: Any) -> bool:
 
 
 def is_item(path: FieldPath) -> bool:
-    """Return whether a path ends in an item of a list."""
     return not field_sets.is_field(path[-1])
 
 
@@ -242,7 +241,6 @@ class Collisions:
         return field_sets.node(self._own, path) is not None and not self.is_theirs(path)
 
     def is_theirs(self, path: FieldPath) -> bool:
-        """Return whether another manager owns a field or a part of it."""
         return field_sets.node(self._theirs, path) is not None
 
     def unset_in(self, with_nulls: Raw) -> list[FieldPath]:

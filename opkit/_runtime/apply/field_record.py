@@ -34,7 +34,6 @@ def record_key(manager: str) -> str:
 
 
 def with_record(manifest: Raw, manager: str, *, is_wanted: bool = True) -> Raw:
-    """Return a manifest with the record of its fields, or without any."""
     meta = dict(manifest["metadata"])
     annotations = dict(meta.pop("annotations", {}))
     annotations.pop(record_key(manager), None)
@@ -46,7 +45,6 @@ def with_record(manifest: Raw, manager: str, *, is_wanted: bool = True) -> Raw:
 
 
 def recorded_part(live: Raw, manager: str) -> Raw:
-    """Return the fields of an object that its record names."""
     try:
         record = base64.b64decode(annotation_of(live, record_key(manager)) or "")
     except ValueError:

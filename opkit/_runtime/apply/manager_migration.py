@@ -49,7 +49,6 @@ class ManagerMigration:
         """By child UID and field manager: when the manager last took the child's fields from an earlier name."""
 
     def forget(self, uid: str, manager: str) -> None:
-        """Forget the takeover of a deleted child's fields."""
         self._taken.pop((uid, manager), None)
 
     def has_former_manager(self, body: Raw, handled: str | None, entries: list[Raw]) -> bool:

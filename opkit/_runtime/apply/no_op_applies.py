@@ -98,8 +98,6 @@ class OwnedCache:
 
 @dataclasses.dataclass(eq=False, slots=True)
 class Comparison:
-    """Hold the result of comparing an apply with one state of its child."""
-
     resource: Resource
     manifest: Raw
     manager: str

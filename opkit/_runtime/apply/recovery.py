@@ -27,8 +27,6 @@ _UNKNOWN_VERSION = re.compile(r"convert CR to an invalid group/version: ([\w.-]+
 
 
 class Step(enum.Enum):
-    """Name the next step after a rejection."""
-
     RAISE = enum.auto()
     EXPLAIN = enum.auto()
     """Raise the error with its remedy."""
@@ -44,8 +42,6 @@ class Step(enum.Enum):
 
 @dataclasses.dataclass(eq=False, slots=True)
 class Rejection:
-    """Collect what is known about a rejected attempt."""
-
     error: ApiError
     failed: Attempt
     defers_force: bool = False
@@ -58,7 +54,6 @@ class Rejection:
 
     @property
     def needs_force(self) -> bool:
-        """Return whether the error is due to the deferred force."""
         return self.defers_force and _is_field_conflict(self.error)
 
     @property
@@ -73,7 +68,6 @@ class Rejection:
 
 
 def next_step(rejection: Rejection) -> Step:
-    """Return the step that may remove the cause of a rejection."""
     error = rejection.error
     current = rejection.current
     # Fields of a former manager can cause either: a conflict, or an invalid mix of old and new values.

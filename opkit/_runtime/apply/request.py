@@ -92,7 +92,6 @@ class Planner:
         return Attempt(request.body, {}, live, is_ours=applied_by(live or {}, request.manager) is not None)
 
     def reporting(self, attempt: Attempt) -> contextlib.AbstractContextManager[None]:
-        """Return the context in which an adoption is sent."""
         return contextlib.nullcontext()
 
     def summarize(self, manifest: Raw, sent: Raw, response: Raw) -> Uncached | None:

@@ -131,7 +131,6 @@ class _Attempts:
         raise self._keeps_changing()
 
     async def plan(self) -> Attempt:
-        """Read the child, and plan its apply."""
         return await self.planner.plan(self.request, await self._read())
 
     def _may_have_co_owner(self) -> bool:

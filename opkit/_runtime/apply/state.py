@@ -28,8 +28,6 @@ def bounded() -> BoundedDict[Any, Any]:
 
 @dataclasses.dataclass(eq=False, slots=True)
 class ApplyState:
-    """Store what the applies of all handler calls share."""
-
     migration: ManagerMigration
     creating: asyncio.Lock = dataclasses.field(default_factory=asyncio.Lock)
     uncached: dict[int, Uncached] = dataclasses.field(default_factory=bounded)

@@ -70,7 +70,6 @@ class Definitions(dict[tuple[str, str], Resource]):
                 self[resource.api_version, resource.kind] = resource
 
     def of(self, manifest: Raw) -> Resource | None:
-        """Return the resource of a manifest, if one of the CRDs defines it."""
         return self.get((manifest.get("apiVersion", ""), manifest.get("kind", ""))) if self else None
 
 
@@ -161,7 +160,6 @@ class HandlerCall:
         return found
 
     async def read(self, resource: Resource, request: Callable[[], Awaitable[Sequence[Raw]]]) -> Sequence[Raw]:
-        """Send a get or list request, and record the versions of the objects."""
         found = await self.writer.read(resource, request)
         for raw in found if self.writer.watches(resource) else ():
             meta = metadata(raw)
@@ -294,7 +292,6 @@ class ObjectCall(HandlerCall):
         return self.writer.refresh(self.resource, self.raw)
 
     def requeue(self, after: float) -> None:
-        """Ask for another call, because a pruning is postponed."""
         self.pruning_delays.append(after)
         self.controller.scheduler.schedule(self.uid, after, Trigger.REQUEUE)
 

@@ -54,6 +54,5 @@ class CollectorWait:
         return reason_to_wait(await writer.refresh(self.resource, self.owner), dependent)
 
     def postpone(self, reason: str) -> FinalizerPostponed:
-        """Mark the call as postponed, and return the exception that ends it."""
         self.reason = reason
         return FinalizerPostponed(reason)

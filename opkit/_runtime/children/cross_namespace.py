@@ -91,7 +91,6 @@ class CrossNamespaceChildren:
 
     @property
     def lifetime(self) -> Lifetime:
-        """Return what this process remembers about the children."""
         return self._call.state.lifetime_of(self._owner)
 
     def note_listed(self) -> None:
@@ -159,7 +158,6 @@ class CrossNamespaceChildren:
         await self._create_anchor(trusts_cache=name in finalizers(cached))
 
     async def has_cached_anchor(self) -> bool:
-        """Return whether the cache has the owner's anchor."""
         return bool(self._cached_anchors(await self._anchors(), identity(self._owner)))
 
     async def are_known(self) -> bool:

@@ -12,8 +12,6 @@ _SAME_NAME = (Relation.OWNER, Relation.PREDECESSOR)
 
 
 class WriteAction(enum.Enum):
-    """Name what a write does about the ownership of an object."""
-
     OWN = enum.auto()
     """It is new, or belongs to the owner already."""
     ADOPT = enum.auto()
@@ -53,7 +51,6 @@ class ChildOptions(NamedTuple):
 
     @property
     def usual_action(self) -> WriteAction:
-        """Return the action for a new or converged child."""
         return WriteAction.RETAIN if self.is_retained else WriteAction.OWN
 
 
@@ -171,8 +168,6 @@ def needs_origin(marks: Marks, action: WriteAction, options: ChildOptions) -> bo
 
 
 class PruneAction(enum.Enum):
-    """Name what happens to an object that the handler does not list."""
-
     IGNORE = enum.auto()
     REPORT_INSTALLATION = enum.auto()
     REPORT_RESTORED = enum.auto()
@@ -185,7 +180,6 @@ class PruneAction(enum.Enum):
 
     @property
     def is_write(self) -> bool:
-        """Return whether the action changes the object."""
         return self in (PruneAction.RELABEL, PruneAction.RELEASE, PruneAction.ORPHAN, PruneAction.DELETE)
 
 
@@ -213,7 +207,6 @@ class PruneContext:
 
 
 def decide_prune(marks: Marks, context: PruneContext) -> PruneAction:
-    """Decide on an object that is not listed."""
     if context.is_exempt or marks.controller is not Relation.OWNER or marks.synced_for is Relation.NONE:
         return PruneAction.IGNORE
     is_in_group = context.group is None or marks.group in (context.group, obsolete_label_value(context.group))

@@ -75,7 +75,6 @@ class Keeper:
     """By UID: the times of the last patches."""
 
     def on_change(self, change: Change) -> None:
-        """Check a child that has changed, or forget one that is gone."""
         if change.type is ChangeType.DELETED:
             self._without_owner.pop(change.uid, None)
             self._declined.pop(change.uid, None)

@@ -255,8 +255,6 @@ def _other_owners(child: Raw, added: Raw) -> list[Raw]:
 
 
 class Listed(NamedTuple):
-    """Pair a manifest with its wrappers."""
-
     manifest: Raw
     is_create_only: bool
     is_retained: bool

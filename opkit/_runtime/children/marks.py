@@ -51,8 +51,6 @@ class Relation(enum.Enum):
 
 
 class Provenance(NamedTuple):
-    """Hold the parts of the annotation `opkit/origin`."""
-
     operator: str
     child: str
     owner: str
@@ -188,7 +186,6 @@ def owner_in_origin(child: Raw, resource: Resource) -> tuple[str | None, str] | 
 
 
 def named_owner(resource: Resource, name: str, namespace: str | None, uid: str) -> Raw:
-    """Return a body that only identifies an owner."""
     meta = {"name": name, "namespace": namespace if resource.namespaced else None, "uid": uid}
     return {"apiVersion": resource.api_version, "kind": resource.kind, "metadata": meta}
 

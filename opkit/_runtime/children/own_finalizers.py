@@ -17,8 +17,6 @@ def finalizer_name(operator: str) -> str:
 
 
 class OwnFinalizers:
-    """Record which finalizers the operator puts on which objects."""
-
     def __init__(self, operator: str = "") -> None:
         self._operator = operator
         self._selectors: dict[tuple[str, str], list[Callable[[Raw], bool]]] = {}
@@ -27,7 +25,6 @@ class OwnFinalizers:
         """By name: an equal string that only the bodies of handled objects have."""
 
     def declare(self, resource: Resource, names: Collection[str], is_selected: Callable[[Raw], bool]) -> None:
-        """Record the finalizers of a resource."""
         kind = qualified_kind({"apiVersion": resource.api_version, "kind": resource.kind})
         for name in names:
             self._selectors.setdefault((kind, name), []).append(is_selected)

@@ -70,7 +70,6 @@ class Ownership:
         return self.options.group is None and self.options.controls
 
     def marks_of(self, child: Raw, operator: str) -> Marks:
-        """Read the marks of a stored child."""
         marks = read_marks(child, operator, self.owner, self.manager, recognizes_clones=True)
         if would_undo_users_keep(marks, self.options):
             marks.keep = KEPT  # unlike its field manager, this value shows in the cache and in a backup
@@ -104,7 +103,6 @@ class Ownership:
         return {**manifest, "metadata": {**meta, "annotations": annotations} if annotations else meta}
 
     def origin_of(self, child: Raw, uid: str) -> str:
-        """Return the value of a child's `opkit/origin`."""
         return origin_of(child, self.author.operator, self.owner, uid)
 
     def marked(self, manifest: Raw, action: WriteAction, stored: Raw | None, keep: str | None = None) -> Raw:

@@ -76,7 +76,6 @@ class Pruner:
     """The names that the owner refers to, as collected since the last request."""
 
     async def unlisted(self) -> list[tuple[Resource, Raw]]:
-        """Return the known children that the run has not listed."""
         # Of all groups, because `opkit/keep` applies to each.
         found = await self.call.controller.secondaries.children(self.call.handler, self.call.raw, GROUP_LABEL)
         if relabeled := self.call.state.relabeled.get(self.call.uid):

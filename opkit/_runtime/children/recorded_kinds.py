@@ -111,7 +111,6 @@ class KindRecord:
             await self._change((), removed)
 
     def _has_finalizer(self) -> bool:
-        """Return whether the owner has the finalizer for cross-namespace children."""
         return finalizer_name(self._call.state.author.operator) in finalizers(self._dynamic.newest(self._owner))
 
     async def _has_no_child(self, watch: DynamicWatch) -> bool:

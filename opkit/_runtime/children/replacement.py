@@ -51,8 +51,6 @@ class ChildTerminating(ApiError, TemporaryError):
 
 @dataclasses.dataclass(eq=False, slots=True)
 class Replacement:
-    """Handle the rejected update of one child."""
-
     call: ObjectCall
     resource: Resource
     manifest: Raw

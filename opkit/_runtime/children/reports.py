@@ -33,7 +33,6 @@ _MAX_WARNED = 10_000
 
 
 def describe(raw: Raw) -> str:
-    """Return an object's kind, namespace and name."""
     return f"{raw.get('kind')} {reference(raw)}"
 
 
@@ -120,7 +119,6 @@ class Reports:
         """The hashes of the warnings, by the UID or the kind that they are about."""
 
     def adoption(self, child: Raw, owner: Raw) -> contextlib.AbstractContextManager[None]:
-        """Report an adoption by the write in the block."""
         message = f"Adopting {describe(child)}, which already exists; it will be deleted with {describe(owner)}."
         return self._reporting(owner, "Adopted", "Adopt", message)
 
@@ -274,7 +272,6 @@ class Reports:
         )
 
     def forget(self, uid: str) -> None:
-        """Forget the warnings about a deleted object."""
         self._warned.pop(uid, None)
 
     def _warn(self, live: Raw, text: str) -> None:

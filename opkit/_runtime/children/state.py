@@ -84,17 +84,14 @@ class ChildrenState:
         return Author(operator, installation)
 
     def note_synced(self, owner: Raw, child: Raw) -> None:
-        """Record that a handler in this process has listed a child."""
         self.synced[hash(identity(child))] = None
         if self.relabeled:
             self.pop_relabeled(owner, child)
 
     def was_synced(self, child: Raw) -> bool:
-        """Return whether `note_synced` was called for a child."""
         return hash(identity(child)) in self.synced
 
     def pop_relabeled(self, owner: Raw, child: Raw) -> Relabeled | None:
-        """Forget and return the record that a child is labeled as obsolete."""
         if (children := self.relabeled.get(identity(owner))) is None:
             return None
         found = children.pop(identity(child), None)

@@ -101,8 +101,6 @@ class _Child:
 
 
 class ChildSync:
-    """Serve one `cluster.sync` call."""
-
     def __init__(self, call: ObjectCall, synced: Synced) -> None:
         secondaries = call.controller.secondaries
         call.resource = call.controller.resource.current  # the version may have changed while the handler waited
@@ -552,7 +550,6 @@ class ChildSync:
                     return  # the other requests would fail too
 
     def _is_attached(self, child: _Child, stored: Raw) -> bool:
-        """Return whether a child would be deleted with its owner."""
         return is_deleted_with_owner(child.ownership.marks_of(stored, self._state.author.operator))
 
     def _is_attached_in_cache(self, child: _Child) -> bool | None:

@@ -264,7 +264,6 @@ async def apply(
 
 
 def skip(call: HandlerCall, comparison: Comparison) -> Body:
-    """Record that an apply is not sent, and return a copy of the child."""
     call.definitions.add(comparison.manifest)
     call.writer.skip_apply(comparison, comparison.child, call.written_by)
     return Body.taking(msgspec.to_builtins(comparison.child))  # the fastest deep copy of plain JSON

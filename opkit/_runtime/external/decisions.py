@@ -19,8 +19,6 @@ _REPAIR_INTERVAL = 60.0
 
 
 class CreateAction(enum.Enum):
-    """Say what `create_once` does next for an object without an ID."""
-
     CREATE = enum.auto()
     ADOPT = enum.auto()
     """Store what `find` sees. If it sees nothing, decide again without `adopt`."""
@@ -31,8 +29,6 @@ class CreateAction(enum.Enum):
 
 
 class DeleteAction(enum.Enum):
-    """Say whether a finalizer or delete handler gets an ID."""
-
     DELETE = enum.auto()
     DELETE_IF_FOUND = enum.auto()
     """Others have the ID too. A record can be forged, so `find` must confirm it, if there is such a function."""
@@ -41,8 +37,6 @@ class DeleteAction(enum.Enum):
 
 
 class AdoptAction(enum.Enum):
-    """Say whether a result of `find` becomes the object's ID."""
-
     STORE = enum.auto()
     STORE_IF_OWN = enum.auto()
     """Others have the ID. If only this object's token finds it, it is another resource with an equal ID."""
@@ -50,8 +44,6 @@ class AdoptAction(enum.Enum):
 
 
 class Presence(enum.Enum):
-    """Say whether a namespace or a CRD exists."""
-
     EXISTS = enum.auto()
     MAYBE_GONE = enum.auto()
     """It is terminating, or RBAC does not allow reading it."""
@@ -88,7 +80,6 @@ class DeletionEvidence:
 
 
 def decide_creation(absence: Absence, *, adopt: bool, has_find: bool) -> CreateAction:
-    """Return the next step for an object without an ID."""
     if absence is Absence.UNKNOWN_OUTCOME:
         return CreateAction.RECOVER if has_find else CreateAction.WAIT_FOR_USER
     # A service may still list the resource that the handler has just declared gone.
@@ -108,7 +99,6 @@ def decide_adoption(usage: Usage, *, is_creator: bool) -> AdoptAction:
 
 
 def decide_deletion(evidence: DeletionEvidence) -> DeleteAction:
-    """Return whether an object may delete its resource."""
     if evidence.phase.keeps_resource:
         return DeleteAction.KEEP
     if evidence.owners and not (takes_precedence(evidence.phase, evidence.owners) and evidence.is_stored_by_operator):
@@ -163,12 +153,10 @@ def _is_creator(peer: Peer) -> bool:
 
 
 def wait_for_service(message: str, remaining: float) -> OutcomeUnknown:
-    """Return the error for a grace period that ends in `remaining` seconds."""
     return OutcomeUnknown(message, delay=min(_FIND_INTERVAL, max(0.0, remaining) + 0.01))
 
 
 def wait_for_user(message: str) -> OutcomeUnknown:
-    """Return the error for a problem that only a user can resolve."""
     return OutcomeUnknown(message, delay=_REPAIR_INTERVAL)
 
 

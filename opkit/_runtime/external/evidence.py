@@ -65,7 +65,6 @@ class EvidenceReader:
         return phases.updated(evidence, self._state.clock.wall())
 
     async def absence(self, raw: Raw) -> Absence:
-        """Return why an object has no ID."""
         record = stored_record(raw, self._field)
         if record is None or not record.is_short or record.is_for(raw):
             return phases.absence(raw, record)
@@ -125,7 +124,6 @@ class EvidenceReader:
         return [Peer.of(body, self._field) for body in bodies if body is not None]
 
     def _cached(self, namespaces: set[str | None]) -> list[Peer]:
-        """Return the cached objects of some namespaces."""
         peers = []
         for store in self._call.controller.kind.primary_stores if namespaces else ():
             uids = [uid for (namespace, _), uid in store.names().items() if namespace in namespaces]

@@ -83,7 +83,6 @@ class Executor:
 
     @property
     def token(self) -> str:
-        """Return the token of the current resource, or of the next one."""
         return token_of(identity(self.body), self.name, phases.serial_of(self.body, self.record))
 
     @property
@@ -346,7 +345,6 @@ class Executor:
 
 
 def as_id(result: Any) -> Any:
-    """Convert a result of `create` or `find` to JSON."""
     return str(result) if isinstance(result, uuid.UUID) else as_json(result)
 
 

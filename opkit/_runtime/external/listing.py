@@ -24,7 +24,6 @@ class Peer(NamedTuple):
 
     @classmethod
     def of(cls, raw: Raw, field: str) -> Peer:
-        """Describe an object by one of its status fields."""
         meta = metadata(raw)
         record = stored_record(raw, field)
         digest = _digest(raw, field, record)
@@ -38,7 +37,6 @@ class Peer(NamedTuple):
 
     @property
     def path(self) -> str:
-        """Return the object's namespace and name."""
         return reference(self.stub)
 
 
@@ -68,7 +66,6 @@ class Listing:
         self._by_digest: dict[str | None, dict[str, Peer]] = {}
 
     def holders(self, digest: str) -> list[Peer]:
-        """Return the objects whose ID has this hash."""
         return list(self._by_digest.get(digest, {}).values())
 
     def apply(self, event: WatchEvent) -> None:

@@ -25,8 +25,6 @@ def _places(gaps: Sequence[Gap]) -> str:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Messages:
-    """Build the messages about one status field of an object."""
-
     subject: Subject
     field: str
 
@@ -47,7 +45,6 @@ class Messages:
         )
 
     def never_restored(self, record: ExternalRecord) -> str:
-        """Describe a restored object that is deleted before it has got its ID."""
         return (
             f"This object was restored without status.{self.field}, "
             f"so the external resource{self._former_token(record)} is not deleted with it"
@@ -73,7 +70,6 @@ class Messages:
         return f"This object is a copy of {source} without status.{self.field}, so it gets a new external resource"
 
     def shared(self, value: Any) -> str:
-        """Describe a copy that uses the original's resource."""
         return (
             f"status.{self.field} was copied or restored from an object that may still exist, in this or another "
             f"cluster. This object uses the external resource {shown(value)}, but will not delete it. "
@@ -89,7 +85,6 @@ class Messages:
         )
 
     def invalid_mark(self) -> str:
-        """Describe a mark that has no effect."""
         return (
             f"The annotation {mark_key(self.field)} is ignored, because its value is not this object's UID. "
             f"To let this object delete its external resource, run: {self._mark}"
@@ -121,7 +116,6 @@ class Messages:
         )
 
     def kept(self, value: Any, evidence: DeletionEvidence) -> str:
-        """Describe a resource that is not deleted with an object."""
         if evidence.owners:
             reason = f"{evidence.owners[0].path} has the same ID"
         elif gaps := open_gaps(evidence.gaps):

@@ -54,8 +54,6 @@ class FailedList(NamedTuple):
 
 
 class Lists(NamedTuple):
-    """Hold the results for all watched namespaces."""
-
     listings: list[Listing]
     failures: list[FailedList]
     is_reused: bool
@@ -63,11 +61,9 @@ class Lists(NamedTuple):
     """The watched namespaces. A cluster-wide list also has objects of others, which do not count."""
 
     def holders(self, digest: str) -> list[Peer]:
-        """Return the objects whose ID has this hash."""
         return [peer for listing in self.listings for peer in listing.holders(digest) if self._is_watched(peer)]
 
     def has(self, uid: str | None) -> bool:
-        """Return whether an object is listed."""
         return any(self._is_watched(listing.by_uid[uid]) for listing in self.listings if uid in listing.by_uid)
 
     def _is_watched(self, peer: Peer) -> bool:

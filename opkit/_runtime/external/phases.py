@@ -65,7 +65,6 @@ def absence(raw: Raw, record: ExternalRecord | None, *, has_original: bool = Fal
 
 
 def decide_phase(evidence: RecordEvidence) -> Phase:
-    """Return the phase of an object that has an ID."""
     phase = _apparent_phase(evidence)
     if not phase.keeps_resource and not _is_proven(evidence, phase):
         phase = Phase.UNCONFIRMED
@@ -141,7 +140,6 @@ def updated(evidence: RecordEvidence, now: datetime.datetime) -> ExternalRecord:
 
 
 def serial_of(raw: Raw, record: ExternalRecord | None) -> int:
-    """Return the serial number of an object's current token."""
     if record is None or not record.is_for(raw):
         return 0
     return record.serial + (record.phase is Phase.FORGOTTEN)

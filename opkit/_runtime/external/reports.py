@@ -61,19 +61,15 @@ class Reports:
             self._post("ExternalCheckIncomplete", self.messages.skipped(evidence.gaps))
 
     def invalid_mark(self) -> None:
-        """Warn about a mark that has no effect."""
         self._post("ExternalMarkIgnored", self.messages.invalid_mark())
 
     def kept(self, value: Any, evidence: DeletionEvidence) -> None:
-        """Warn that a resource is not deleted with the object."""
         self._post(_KEPT, self.messages.kept(value, evidence))
 
     def never_restored(self, record: ExternalRecord) -> None:
-        """Warn that a restored object is deleted without its resource."""
         self._post(_KEPT, self.messages.never_restored(record))
 
     def taken(self) -> None:
-        """Warn that `lookup` ignores a result of `find`."""
         self._post(_KEPT, self.messages.taken())
 
     def not_stored(self, value: Any, reason: str) -> None:

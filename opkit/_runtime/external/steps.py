@@ -80,8 +80,6 @@ def _missing(reports: Reports, gaps: Sequence[Gap]) -> MissingEvidence:
 
 
 class Steps:
-    """Carry out one call of `external`."""
-
     def __init__(
         self, runner: _Runner, call: ObjectCall, state: ExternalState, field: str, find: Function | None = None
     ) -> None:

@@ -40,7 +40,6 @@ def query_text(value: object, what: str) -> str:
 
 
 def field_manager(manager: object) -> str | None:
-    """Return the name of a field manager, or `None` for any empty value."""
     if not manager:
         return None
     if not isinstance(manager, Hashable):
@@ -50,12 +49,10 @@ def field_manager(manager: object) -> str | None:
 
 
 def label_selector(selector: object) -> str | None:
-    """Return a label selector as text, or `None` for any empty value."""
     return _selector_text(selector, "label_selector", LabelSelector.parse)
 
 
 def field_selector(selector: object) -> str | None:
-    """Return a field selector as text, or `None` for any empty value."""
     text = _selector_text(selector, "field_selector", FieldSelector.parse)
     # The decorators accept `a = b, c = d`, whereas the API server rejects the spaces around the paths.
     try:

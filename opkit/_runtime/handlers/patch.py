@@ -253,7 +253,6 @@ class Patch(DumpableDict):
             dict.update(branch, {key: combined(as_json(branch.get(key), nulls=True), changes[key]) for key in changes})
 
     def _assigned_status(self) -> Any:
-        """Return the model that was assigned to `patch.status`, or `None`."""
         if is_model(type(self._status_as_assigned)):
             return self._status_as_assigned
         return self._models["status"][0] if "status" in self._models else None

@@ -54,7 +54,6 @@ class Calls:
         """
 
     def __bool__(self) -> bool:
-        """Return whether any recorded `cluster` call has not been awaited yet."""
         return bool(self._untouched())
 
     def note[T](self, name: str, coroutine: Coroutine[Any, Any, T]) -> Coroutine[Any, Any, T]:
@@ -228,7 +227,6 @@ def typed_values(handler: Handler, source: ObjectSource) -> dict[str, Any]:
 
 
 def _raise_combined(errors: list[InvalidObject]) -> NoReturn:
-    """Raise one `InvalidObject` with the distinct problems of several."""
     problems = dict.fromkeys(problem for error in errors for problem in error.errors)
     cause = next((error.__cause__ for error in reversed(errors) if error.__cause__), None)
     raise with_inputs(InvalidObject(problems), repeated_inputs(*errors)) from cause

@@ -55,7 +55,6 @@ class HandlerTools(ControllerParts):
         self.own_finalizers = self.runtime.children.finalizers
 
     def call(self, run: Run, handler: Handler) -> ObjectCall:
-        """Return a new record of a handler's call."""
         call = self._call(handler, Subject(run.raw, run.resource, run.controller, run.number, run.attempt))
         call.triggers = run.trigger
         call.is_gone = run.reason not in (None, DeleteReason.LEFT_SELECTOR)

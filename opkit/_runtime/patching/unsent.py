@@ -147,11 +147,9 @@ class UnsentPatches:
             self._remove(patch)
 
     def forget(self, uid: str) -> None:
-        """Forget the patches of a deleted object."""
         self._patches.pop(uid, None)
 
     def of(self, subject: Subject) -> UnsentPatch | None:
-        """Return the patch of a handler call, if it is kept."""
         for patch in self._patches.get(identity(subject.body), ()):
             if patch.subject is subject:
                 return patch

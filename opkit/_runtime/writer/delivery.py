@@ -43,7 +43,6 @@ class Delivery:
         self._get = get
 
     async def patch_status(self, patch: Raw | Sequence[Raw], type: PatchType = "merge") -> Raw:
-        """Send a patch that changes only the status."""
         if "status" not in self._resource.subresources:
             return await self.patch_object(patch, type)
         for pause in _PAUSES:

@@ -39,12 +39,10 @@ def finalizer_manager(operator: str, controller: str, labels: str | None, fields
 
 
 def managers_of_finalizer(raw: Raw, name: str) -> set[str]:
-    """Return the field managers that own a finalizer on an object."""
     return managers_of(raw, finalizer_path(name))
 
 
 def finalizer_path(name: str) -> FieldPath:
-    """Return the path of the finalizer with this name."""
     return (*path_of("metadata", "finalizers"), field_sets.item_step(name))
 
 
@@ -69,7 +67,6 @@ def with_finalizers_moved(live: Raw, names: Collection[str], manager: str) -> li
 
 
 def managers_of_label(raw: Raw, key: str) -> set[str]:
-    """Return the field managers that own a label on an object."""
     return managers_of(raw, path_of("metadata", "labels", key))
 
 
@@ -82,7 +79,6 @@ def managers_of_owner(raw: Raw, uid: str) -> set[str]:
 
 
 def managers_of_annotation(raw: Raw, key: str) -> set[str]:
-    """Return the field managers that own an annotation on an object."""
     return managers_of(raw, path_of("metadata", "annotations", key))
 
 
@@ -176,7 +172,6 @@ def is_about_same_fields(fields: Raw, manifest: Raw) -> bool:
 
 
 def entries_of(raw: Raw) -> Iterator[Raw]:
-    """Yield the entries of an object's `managedFields`."""
     return (entry for entry in metadata(raw).get("managedFields") or () if isinstance(entry, dict))
 
 
@@ -191,7 +186,6 @@ def managers_of(raw: Raw, path: FieldPath) -> set[str]:
 
 
 def owner_path(uid: str) -> FieldPath:
-    """Return the path of the owner reference with this UID."""
     return (*path_of("metadata", "ownerReferences"), field_sets.item_step({"uid": uid}, ["uid"]))
 
 

@@ -187,8 +187,6 @@ async def keep_emptied_structs(
 
 @dataclasses.dataclass(eq=False, slots=True)
 class _CustomKind:
-    """Hold what is known about the nulls of a kind without a Go type."""
-
     schema: _SchemaNode | None = None
     expires: float | None = None
     rejected: set[str] = dataclasses.field(default_factory=set)

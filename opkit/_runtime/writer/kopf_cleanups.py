@@ -35,5 +35,4 @@ def is_cleaned_up(raw: Raw) -> bool:
 
 
 def recording(raw: Raw, record: Mapping[str, bool]) -> list[Raw]:
-    """Return the JSON patch that stores a record in this version of an object."""
     return annotating(raw, CLEANUPS_ANNOTATION, json.dumps(record, separators=(",", ":"), sort_keys=True))

@@ -24,7 +24,6 @@ class Outages:
         self._last: dict[tuple[str, str | None], float] = {}
 
     def note_failure(self, resource: Resource, namespace: str | None = None) -> None:
-        """Record that a read has failed."""
         key = (resource.kind_name, namespace)
         now = asyncio.get_running_loop().time()
         if key not in self._last or now - self._last[key] > _EXPIRY:
@@ -32,12 +31,10 @@ class Outages:
         self._last[key] = now
 
     def note_success(self, resource: Resource, namespace: str | None = None) -> None:
-        """Record that a read has succeeded, which ends its outage."""
         self._since.pop((resource.kind_name, namespace), None)
         self._last.pop((resource.kind_name, namespace), None)
 
     def duration(self, resource: Resource, namespace: str | None = None) -> float:
-        """Return the seconds for which a read has been failing."""
         since = self._since.get((resource.kind_name, namespace))
         return 0.0 if since is None else asyncio.get_running_loop().time() - since
 

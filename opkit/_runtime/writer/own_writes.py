@@ -23,6 +23,5 @@ def as_known(received: Raw, writes: Iterable[OwnWrite]) -> Raw:
 
 
 def sets_field(write: OwnWrite, path: Path) -> bool:
-    """Return whether a write has set or removed a field."""
     untouched = object()
     return value_at(as_known(patch_of({path: untouched}), [write]), path) is not untouched

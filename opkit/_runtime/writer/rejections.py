@@ -22,7 +22,6 @@ Place = tuple[str, ...]
 
 
 def causes_of(error: ApiError) -> list[Raw]:
-    """Return the causes in an error's details."""
     return [cause for cause in error.details.get("causes") or () if isinstance(cause, dict)]
 
 

@@ -118,7 +118,6 @@ class ObjectGone(NotFound):
 
     @classmethod
     def was(cls, raw: Raw) -> ObjectGone:
-        """Return an `ObjectGone` error for the object with this body."""
         return cls(f"{reference(raw)} is gone", details={"name": metadata(raw).get("name")})
 
 
