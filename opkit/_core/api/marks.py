@@ -81,15 +81,12 @@ class InManifest(enum.Enum):
 class Mark:
     part: Part
     key: str
-    """The key or, if it ends with a dash, the prefix of several."""
+    """The key or, if it ends with its only dash, the prefix of several."""
     in_manifest: InManifest = InManifest.UNLESS_COPIED
     is_compared: bool = True
     """Whether the test tools include it when they compare states. They skip Leases and anchors altogether."""
     shows_ownership: bool = False
     """Whether `cluster.sync` records in it whose child an object is."""
-
-    def matches(self, key: str) -> bool:
-        return key.startswith(self.key) if self.key.endswith("-") else key == self.key
 
 
 MARKS = (
@@ -124,9 +121,11 @@ MARKS = (
 
 OWNERSHIP_MARKS = tuple((mark.part, mark.key) for mark in MARKS if mark.shows_ownership)
 
+_BY_KEY: dict[tuple[str, str], Mark] = {(mark.part, mark.key): mark for mark in MARKS}
+
 
 def find_mark(part: str, key: object) -> Mark | None:
     """Return the mark for a key in `metadata.labels` or `metadata.annotations`, or `None` if it is not opkit's."""
     if not (isinstance(key, str) and key.startswith("opkit/")):
         return None
-    return next((mark for mark in MARKS if mark.part == part and mark.matches(key)), None)
+    return _BY_KEY.get((part, key)) or _BY_KEY.get((part, key[: key.find("-") + 1]))

@@ -89,7 +89,8 @@ def with_written_fields(body: Any, write: Any, response: Any) -> Any:
 def _copied(named: dict[str, Any], old: Any, new: Any) -> Any:
     if named is _ALL or not isinstance(new, dict | None):
         return new
-    before, after = (side if isinstance(side, dict) else _NOTHING for side in (old, new))
+    before = old if isinstance(old, dict) else _NOTHING
+    after = new if isinstance(new, dict) else _NOTHING
     fields = before | {key: _copied(below, before.get(key), after.get(key)) for key, below in named.items()}
     fields = {key: value for key, value in fields.items() if value is not None or key not in named}
     return fields if fields or new is not None else None
@@ -145,7 +146,8 @@ def _path_before_index(pointer: str) -> _Path:
 def _differ_outside(named: Mapping[str, Any], old: Any, new: Any) -> bool:
     """Return whether two bodies differ outside the fields in `named`."""
     # An absent or null map equals an empty one.
-    before, after = (side if isinstance(side, dict) else _NOTHING for side in (old, new))
+    before = old if isinstance(old, dict) else _NOTHING
+    after = new if isinstance(new, dict) else _NOTHING
     for key in before.keys() | after.keys():
         below, one, other = named.get(key), before.get(key), after.get(key)
         # Skip unchanged subtrees, which make up most of a large body.

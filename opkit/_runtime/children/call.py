@@ -37,6 +37,8 @@ from opkit._runtime.writer.own_writes import OwnWrite
 from opkit._runtime.writer.writer import Writer
 from opkit.errors import ApiError, Conflict, NotFound
 
+CRD_KIND = "CustomResourceDefinition"
+
 # A handler may poll its own object for a long time.
 _MAX_READS = 100
 
@@ -50,10 +52,7 @@ class Definitions(dict[tuple[str, str], Resource]):
 
     def add(self, manifest: Raw) -> None:
         """Record the kind that a manifest defines, if it is a CRD. The API server reports a malformed one."""
-        if (
-            manifest.get("kind") != "CustomResourceDefinition"
-            or manifest.get("apiVersion") != "apiextensions.k8s.io/v1"
-        ):
+        if manifest.get("kind") != CRD_KIND or manifest.get("apiVersion") != "apiextensions.k8s.io/v1":
             return
         with contextlib.suppress(AttributeError, KeyError, TypeError):
             spec, names = manifest["spec"], manifest["spec"]["names"]

@@ -2,6 +2,7 @@
 
 import dataclasses
 from collections.abc import Callable, Iterator
+from typing import NamedTuple
 
 from opkit._core.api.body import Raw, identity, is_deleting, metadata
 from opkit._core.api.marks import KEEP_ANNOTATION, PARTS
@@ -52,6 +53,13 @@ def _may_be_at_risk(child: Raw) -> bool:
     return "finalizers" in meta or "ownerReferences" not in meta
 
 
+class _Repairs(NamedTuple):
+    declined: list[Raw] | None = None
+    """The changes that the cache has proposed, and that `managedFields` has ruled out."""
+    times: tuple[float, ...] = ()
+    """When the last patches were sent."""
+
+
 @dataclasses.dataclass(eq=False, slots=True)
 class Keeper:
     """Patch the children in one watch of a controller's `owns=`."""
@@ -69,16 +77,13 @@ class Keeper:
     _queue: ControllerQueue | None = None
     _without_owner: dict[str, str | None] = dataclasses.field(default_factory=dict)
     """By a child's UID: the namespace of an owner that was not cached."""
-    _declined: dict[str, list[Raw]] = dataclasses.field(default_factory=dict)
-    """By UID: the changes that the cache has proposed, and that `managedFields` has ruled out."""
-    _patched: dict[str, list[float]] = dataclasses.field(default_factory=dict)
-    """By UID: the times of the last patches."""
+    _repairs: dict[str, _Repairs] = dataclasses.field(default_factory=dict)
+    """By UID, only for the few children that have been read for a repair."""
 
     def on_change(self, change: Change) -> None:
         if change.type is ChangeType.DELETED:
             self._without_owner.pop(change.uid, None)
-            self._declined.pop(change.uid, None)
-            self._patched.pop(change.uid, None)
+            self._repairs.pop(change.uid, None)
         elif _may_be_at_risk(change.body):
             self._check(change.uid)
 
@@ -121,7 +126,7 @@ class Keeper:
                 self._without_owner[uid] = metadata(named)["namespace"]
             if changes := self._decide(child, named, cached, is_cached=True)[1]:
                 proposed.append(changes)
-        return [] if proposed == self._declined.get(uid) else proposed
+        return [] if proposed == self._repairs.get(uid, _Repairs()).declined else proposed
 
     def _owners(self, child: Raw) -> Iterator[tuple[Raw, Raw | None]]:
         """Yield each owner as a child names it, and the cached object with that name. Skip other replicas' owners."""
@@ -164,7 +169,8 @@ class Keeper:
     async def _repair(self, request: Request, uid: str, child: Raw) -> Request | None:
         if not (proposed := self._proposed(uid)):
             return None
-        times = self._patched.get(uid, [])
+        repairs = self._repairs.get(uid, _Repairs())
+        times = repairs.times
         if len(times) == _MAX_PATCHES and self.state.now() < times[0] + _PERIOD:
             self.state.reports.keeps_reverting(child)
             return Request(request.key, times[0] + _PERIOD, RESYNC_ONLY)
@@ -175,9 +181,9 @@ class Keeper:
         except ApiError as error:
             return self._retry(request, child, error)
         if uid in self.store and is_patched:
-            self._patched[uid] = [*times, self.state.now()][-_MAX_PATCHES:]
+            self._repairs[uid] = repairs._replace(times=(*times, self.state.now())[-_MAX_PATCHES:])
         elif uid in self.store and version_of(live) == version_of(child):
-            self._declined[uid] = proposed
+            self._repairs[uid] = repairs._replace(declined=proposed)
         return None
 
     async def _patch(self, live: Raw) -> bool:

@@ -22,7 +22,7 @@ from opkit._logging import get_logger
 from opkit._redaction.frames import hides_variables
 from opkit._runtime.apply.no_op_applies import Comparison
 from opkit._runtime.children import comparer, writes
-from opkit._runtime.children.call import Definitions, ObjectCall
+from opkit._runtime.children.call import CRD_KIND, Definitions, ObjectCall
 from opkit._runtime.children.collector_wait import FinalizerPostponed
 from opkit._runtime.children.copied_marks import CopiedMarks
 from opkit._runtime.children.copies import remove_applied_finalizers, without_copies
@@ -144,7 +144,8 @@ class ChildSync:
             if self._kinds is not None:
                 await self._kinds.watch_all(listed.manifest for listed in self._manifests)
             for listed in self._manifests:
-                self._earlier_crds.add(listed.manifest)
+                if listed.manifest.get("kind") == CRD_KIND:
+                    self._earlier_crds.add(listed.manifest)
                 children.append(self._prepare_cached(listed, label, adopt) or await self._prepare(listed, label, adopt))
             if self._synced.retention is not None and self._synced.retention.implied:
                 await self._retain_containers(children, self._synced.retention.implied, label, adopt)

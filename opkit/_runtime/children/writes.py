@@ -41,7 +41,7 @@ from opkit._runtime.apply.request import (
 from opkit._runtime.apply.sender import send_apply
 from opkit._runtime.cache.freshness import UNKNOWN
 from opkit._runtime.children import comparer
-from opkit._runtime.children.call import HandlerCall, ObjectCall, selector_of_kind, unmask_own_conflict
+from opkit._runtime.children.call import CRD_KIND, HandlerCall, ObjectCall, selector_of_kind, unmask_own_conflict
 from opkit._runtime.children.collector_wait import CollectorWait
 from opkit._runtime.children.decisions import PruneAction, WriteAction, decide_write, is_origin_evidence, is_own
 from opkit._runtime.children.inherited import extended_options, needed_opt_out, with_opt_out, with_repairs
@@ -231,7 +231,8 @@ async def apply(
             if identity(cached) in call.state.given_origin:  # a client that removes it would cause a loop
                 ownership = dataclasses.replace(ownership, options=ownership.options._replace(adds_origin=False))
             manifest = ownership.prepared(manifest, cached)
-    call.definitions.add(manifest)
+    if resource.kind == CRD_KIND:
+        call.definitions.add(manifest)
     is_complete = ownership is not None and ownership.options.group is not None
     request = ApplyRequest(
         call.writer, resource, manifest, manager or call.manager, call.written_by, is_complete, force
@@ -264,7 +265,8 @@ async def apply(
 
 
 def skip(call: HandlerCall, comparison: Comparison) -> Body:
-    call.definitions.add(comparison.manifest)
+    if comparison.resource.kind == CRD_KIND:
+        call.definitions.add(comparison.manifest)
     call.writer.skip_apply(comparison, comparison.child, call.written_by)
     return Body.taking(msgspec.to_builtins(comparison.child))  # the fastest deep copy of plain JSON
 

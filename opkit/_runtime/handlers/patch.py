@@ -143,7 +143,8 @@ class Patch(DumpableDict):
 
     @property
     def status(self) -> dict[str, Any]:
-        self._take_edits()  # so that the later of two changes to a field wins
+        if self._edit is not None:
+            self._take_edits()  # so that the later of two changes to a field wins
         return self._branch("status")
 
     @status.setter

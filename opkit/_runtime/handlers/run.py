@@ -406,7 +406,8 @@ class RunLogger(logging.LoggerAdapter[logging.Logger]):
 
 def _patch(run: Run) -> Patch:
     patch = Patch(stored=run.raw)
-    note_foreign_kind(run.handler, run)
+    if run.handler.resource_class is not None:
+        note_foreign_kind(run.handler, run)
     patch._readings = run.readings.of(run.raw)
     patch._own_writes = run.own_writes
     patch._external_fields = run.tools.external_fields

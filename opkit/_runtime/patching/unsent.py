@@ -142,7 +142,7 @@ class UnsentPatches:
         """Forget the patch of a handler call after its run has sent it, unless that failed for a transient reason."""
         if subject is None or (patch := self.of(subject)) is None:
             return
-        transient = _transient(patch.progress)
+        transient = _transient(patch.progress) if patch.progress.errors else []
         if not transient or (all(isinstance(e, StalePatch) for e in transient) and not self.follows_another(patch)):
             self._remove(patch)
 

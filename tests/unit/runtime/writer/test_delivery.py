@@ -10,7 +10,7 @@ from opkit import Resource
 from opkit._runtime.patching.decisions import Progress, plan
 from opkit._runtime.patching.executor import PatchExecutor
 from opkit._runtime.patching.facts import Facts
-from opkit._runtime.writer.delivery import Delivery
+from opkit._runtime.writer import delivery
 from opkit._runtime.writer.writer import ObjectGone
 from opkit.errors import ApiError, NotFound
 
@@ -62,12 +62,12 @@ def send(loop, writes, resource, patch, by="send"):
     """Send a patch in virtual time and return how many seconds it took."""
     began = loop.time()
     progress = plan(Progress(Facts(OBJECT), resources=(resource,)), patch) if by == "send" else None
-    delivery = Delivery(writes, resource, functools.partial(writes.patch, resource, "a", "default", target=OBJECT))
+    request = functools.partial(writes.patch, resource, "a", "default", target=OBJECT)
 
     async def sending():
         errors = []
         if progress is None:
-            await getattr(delivery, by)(patch)
+            await getattr(delivery, by)(writes, resource, request, patch)
         else:
             await PatchExecutor(writes, progress, written_by=None, manager="me").run(errors.append)
         for error in errors:
