@@ -1,5 +1,5 @@
 """
-Implement `cluster.sync`: write the children of the handled object, and prune those that are no longer listed.
+Write the children of the handled object, and prune those that are no longer listed.
 
 See rules 13.13 to 13.19 in the specification.
 """
@@ -48,16 +48,16 @@ from opkit._runtime.children.marks import (
     is_retained_by_policy,
 )
 from opkit._runtime.children.ownership import Ownership, has_same_marks
-from opkit._runtime.children.pruning import Pruner
 from opkit._runtime.children.reports import describe
+from opkit._runtime.children.sync.pruning import Pruner
 from opkit._runtime.writer.field_managers import is_only_applied_by
 from opkit._runtime.writer.writer import version_of
 from opkit.errors import AlreadyExists, ApiError, Conflict, InvalidType, InvalidValue, NotFound, is_not_leading
 lazy from opkit._runtime.children.cross_namespace import CrossNamespaceChildren, Failures
-lazy from opkit._runtime.children.recorded_kinds import KindRecord
-lazy from opkit._runtime.children.replacement import Replacement
-lazy from opkit._runtime.children.replacement_rules import rejects_content, with_digest
-lazy from opkit._runtime.children.retention import Retention
+lazy from opkit._runtime.children.sync.recorded_kinds import KindRecord
+lazy from opkit._runtime.children.sync.replacement import Replacement
+lazy from opkit._runtime.children.sync.replacement_rules import rejects_content, with_digest
+lazy from opkit._runtime.children.sync.retention import Retention
 
 # A dataclass evaluates its annotations, so aliases keep these imports lazy.
 type _KindRecord = KindRecord

@@ -1,0 +1,1 @@
+"""Implement `cluster.sync`. Start with `steps.py`."""
