@@ -29,13 +29,11 @@ from opkit._apiserver.storage.storage import Commit, Key, Storage
 from opkit._apiserver.storage.watchers import Selection, Watcher
 from opkit._apiserver.webhooks.registered import Webhooks
 from opkit._apiserver.writes.apply import apply
-from opkit._apiserver.writes.context import NAMESPACES, WriteContext
+from opkit._apiserver.writes.context import NAMESPACES, Stamps, WriteContext
 from opkit._apiserver.writes.create import create
 from opkit._apiserver.writes.delete import DeleteResult, delete
-from opkit._apiserver.writes.evict import EVICTION, evict
 from opkit._apiserver.writes.options import DeleteOptions, Options
-from opkit._apiserver.writes.requests import BINDING, TOKEN_REQUEST, bind, issue_token
-from opkit._apiserver.writes.stamps import Stamps
+from opkit._apiserver.writes.subresources import BINDING, EVICTION, TOKEN_REQUEST, bind, evict, issue_token
 from opkit._apiserver.writes.update import patch, replace
 from opkit._core.api.body import Raw, clone
 from opkit._core.api.resource import Resource

@@ -22,9 +22,14 @@ from opkit._client.timeouts import Timeouts
 from opkit._client.transport.fence import Fence, is_write
 from opkit._client.transport.http import Response
 from opkit._client.transport.kopf_logins import call_login_handlers
-from opkit._client.transport.responses import error_message, is_transient, response_error, unreadable_response_error
+from opkit._client.transport.responses import (
+    ServerWarnings,
+    error_message,
+    is_transient,
+    response_error,
+    unreadable_response_error,
+)
 from opkit._client.transport.retries import has_unknown_outcome, is_repeatable, is_version_on_create
-from opkit._client.transport.server_warnings import ServerWarnings
 from opkit._client.transport.sessions import HttpSessions, LiveCredentials, Session
 from opkit._core.api.body import Raw, serialize
 from opkit._core.safe_text import without_credentials

@@ -1,5 +1,5 @@
 """
-Decode a list response incrementally, as its bytes arrive.
+Decode a list response incrementally, as its bytes arrive, and optionally without `metadata.managedFields`.
 
 A server may return all objects of a resource in one response. Decoding that at the end would double its memory use and
 block the event loop for seconds.
@@ -21,6 +21,18 @@ _ITEM_PREFIX = re.compile(rb'\{(?:"(?:apiVersion|kind)":"[^"\\]*",){0,2}"metadat
 
 # The minimum number of bytes per decoder call: a few hundred small objects.
 _ENOUGH = 2**17
+
+
+_MANAGED_FIELDS = b'"managedFields":['
+
+# A sentinel that no server writes, so it can be recognized after decoding.
+_CUT = b'"managedFields":0'
+
+# Errors from a wrong cut or unexpected items. The plain decoder then takes over.
+_FAST_PATH_ERRORS = (ValueError, LookupError, TypeError, AttributeError)
+
+# `managedFields` contains no nested lists. A cut at a bracket inside a string yields invalid JSON, which is detected.
+_MANAGED_FIELDS_END = b"]"
 
 
 class ListDecoder:
@@ -120,3 +132,24 @@ def _is_valid_json(text: bytes) -> bool:
     except ValueError:
         return False
     return True
+
+
+def decode_without_managed_fields(text: bytes) -> Any:
+    """
+    Decode a JSON array of objects. Raises `ValueError` for invalid JSON.
+
+    `metadata.managedFields` is often half of an object, and is cut out first. Other fields of that name are preserved.
+    """
+    before, *others = text.split(_MANAGED_FIELDS)
+    if others:
+        try:
+            items = decode(_CUT.join([before, *(after.partition(_MANAGED_FIELDS_END)[2] for after in others)]))
+            if sum(map(_drop_cut, items)) == len(others):
+                return items
+        except _FAST_PATH_ERRORS:
+            pass
+    return decode(text)
+
+
+def _drop_cut(raw: Any) -> bool:
+    return bool(raw["metadata"].pop("managedFields", None) == 0)

@@ -2,11 +2,11 @@
 
 from opkit.testing import _developer  # noqa: F401  # reads the environment before any test changes it
 lazy from opkit._apiserver.faults import RequestFailure, WatchFailure
-lazy from opkit.testing._call_log import CallLog
 lazy from opkit.testing._conformance.backends import QueueBackendConformance
 lazy from opkit.testing._conformance.queues import QueueConformance
 lazy from opkit.testing._embedded import EmbeddedCluster
 lazy from opkit.testing._failures import MissingPermission, NotSettled, WebhookFailed
+lazy from opkit.testing._fakes import CallLog
 lazy from opkit.testing._injector import FakeEventInjector
 lazy from opkit.testing._kube import KubeServer, KubeServerError
 lazy from opkit.testing._observations import Filtered, Scheduled

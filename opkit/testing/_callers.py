@@ -1,4 +1,4 @@
-"""Find the line of the user's code that has caused a request or a connection, for error messages."""
+"""Inspect stacks, to find the line of the user's code for an error message, or a debugger that has stopped a thread."""
 
 import contextvars
 import itertools
@@ -16,6 +16,13 @@ waiting_frame: contextvars.ContextVar[FrameType | None] = contextvars.ContextVar
 
 current_handler: contextvars.ContextVar[Handler | None] = contextvars.ContextVar("opkit_handler", default=None)
 """The handler that is running, or that has started the current task."""
+
+
+# pdb, ipdb and pudb build on bdb. VS Code's debugpy and PyCharm build on pydevd.
+_DEBUGGER_MODULES = ("bdb.", "pdb.", "debugpy.", "pydevd", "_pydev")
+
+# A trace function proves nothing: coverage tools set one too, and newer debuggers don't.
+_DEBUGGER_WAITS = frozenset({"dispatch_line", "dispatch_return", "interaction", "do_wait_suspend", "wait_for_client"})
 
 
 def handler_line() -> str:
@@ -72,3 +79,17 @@ def is_library_code(file: str) -> bool:
 def is_user_code(file: str) -> bool:
     """Return whether a source file belongs neither to opkit nor to a library."""
     return not file.startswith(("<", OURS, *LIBRARIES)) and "site-packages" not in file and file.endswith(".py")
+
+
+def is_debugger(frame: FrameType) -> bool:
+    """Return whether a frame belongs to a debugger."""
+    return f"{module_of(frame)}.".startswith(_DEBUGGER_MODULES)
+
+
+def is_debugging() -> bool:
+    """Return whether any thread waits in a debugger. No real-time limit may expire meanwhile."""
+    return any(
+        frame.f_code.co_name in _DEBUGGER_WAITS and is_debugger(frame)
+        for innermost in sys._current_frames().values()
+        for frame, _ in traceback.walk_stack(innermost)
+    )

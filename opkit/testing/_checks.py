@@ -11,11 +11,9 @@ from opkit._core.reconcile.triggers import Trigger
 from opkit._registry.plan.plan import Plan
 from opkit._runtime.observers.observer import Write
 from opkit.testing._cluster_edits import describe
-from opkit.testing._cluster_state import EVENT_KINDS
-from opkit.testing._convergence import History, Replayable, check, play, state, vary_random_values
+from opkit.testing._cluster_state import EVENT_KINDS, describe_unused, report_unused
+from opkit.testing._convergence import History, Replayable, check, play, state, time_for_intervals, vary_random_values
 from opkit.testing._harness import Harness
-from opkit.testing._ignored_paths import describe_unused, report_unused
-from opkit.testing._intervals import time_for_intervals
 from opkit.testing._manifests import Manifests
 from opkit.testing._process import PERIODIC, RESYNCS, Process
 from opkit.testing._recorder import Recorder

@@ -29,12 +29,11 @@ from opkit._crd.objects import Object, as_json, read_object
 from opkit._registry.plan.plan import Plan
 from opkit.errors import ApiError, NotFound
 from opkit.testing import _statuses
-from opkit.testing._apply_patch import apply_patch
 from opkit.testing._cluster_state import EVENT_KINDS
 from opkit.testing._convergence import recorded
 from opkit.testing._guesses import PlaceholderCrds
 from opkit.testing._hooks import Hooks
-from opkit.testing._manifests import Manifests, read_manifests
+from opkit.testing._manifests import Manifests, apply_patch, read_manifests
 from opkit.testing._recorder import Recorder
 from opkit.testing._references import Handle, NameResolver, Reference, ResourceName, Target, endpoint_of
 

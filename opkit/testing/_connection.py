@@ -14,8 +14,7 @@ from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._runtime.observers.observer import Write
 from opkit.errors import ApiError
 from opkit.testing._guesses import PlaceholderCrds
-from opkit.testing._request_attributes import Attributes, of_request
-from opkit.testing._usage import REQUESTS
+from opkit.testing._usage import REQUESTS, Attributes, of_request
 lazy from opkit.testing._http import client
 lazy from opkit.testing._http.messages import Response
 lazy from opkit.testing._rbac.authorizer import Authorizer

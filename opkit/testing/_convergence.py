@@ -18,6 +18,7 @@ from opkit._apiserver.store import ClusterStore
 from opkit._core.api.body import metadata
 from opkit._crd.library_objects import is_library_object
 from opkit._crd.objects import Object, body_of
+from opkit._registry.plan.plan import Plan
 from opkit.errors import NotFound
 from opkit.testing._cluster_state import UID, RandomValues, State, differences, snapshot
 from opkit.testing._references import Handle, Reference, Target, endpoint_of
@@ -27,6 +28,9 @@ _TIME = frozenset({"drain", "advance", "settle", "_act_as"})
 
 # The replays that show which values are random. With fewer, a choice among a few values often looks constant.
 _SAMPLES = 5
+
+
+_RUNS_TO_CONVERGE = 5
 
 
 class Replayable(Protocol):
@@ -242,3 +246,9 @@ def _learn_random_values(steps: list[Step], fresh: Callable[[], Replayable], rea
     # A password that is regenerated after each restart is random too, but it does not converge.
     random_values.unmask_changes(first, restarted)
     return random_values
+
+
+def time_for_intervals(plan: Plan) -> float:
+    """Return the extra seconds that a check gives an operator to converge."""
+    intervals = (one.min_interval or 0.0 for resource in plan.resources for one in resource.controllers)
+    return _RUNS_TO_CONVERGE * max(intervals, default=0.0)

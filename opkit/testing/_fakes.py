@@ -10,7 +10,6 @@ from typing import Any
 from unittest.mock import NonCallableMock
 
 from opkit._registry.loader.source_files import file_of
-from opkit.testing._call_log import CallLog
 from opkit.testing._callers import is_user_code
 
 Path = tuple[Any, ...]
@@ -20,6 +19,27 @@ _LIBRARIES = frozenset({"responses", "respx", "requests_mock", "pytest_httpx", "
 _MOCK_RECORDS = ("call_args_list", "await_args_list", "mock_calls", "method_calls")
 _SCALARS = (str, bytes, int, float, type(None))
 _MAX_DEPTH = 10
+
+
+class CallLog[T](list[T]):
+    """
+    Record a fake's calls in a list whose repeated items are harmless, as those of a mock are.
+
+    A fault makes a handler run again. The fault search reports a repeated item in a plain list, because it may be a
+    duplicate resource. In a `CallLog`, it accepts repeats, but no lost or different call.
+
+    ```python
+    import opkit.testing
+
+
+    class FakeDns:
+        def __init__(self):
+            self.requests = opkit.testing.CallLog()
+
+        def put(self, host):
+            self.requests.append(("put", host))
+    ```
+    """
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

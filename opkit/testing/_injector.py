@@ -31,8 +31,7 @@ from opkit.testing._convergence import recorded
 from opkit.testing._failures import REQUEUE_HINT, NotSettled
 from opkit.testing._gates import Gate, Gates
 from opkit.testing._harness import STARTUP_TIMEOUT, Harness
-from opkit.testing._hooks import MethodCall
-from opkit.testing._interception import InterceptedConnection
+from opkit.testing._hooks import InterceptedConnection, MethodCall
 from opkit.testing._load_once import ModuleNames
 from opkit.testing._manifests import Manifests
 from opkit.testing._observations import Scheduled, describe_work, scheduled_in

@@ -11,8 +11,7 @@ from types import FrameType
 from typing import Any
 
 from opkit._runtime.handlers.stacks import frames_of_thread
-from opkit.testing._callers import user_line, waiting_frame
-from opkit.testing._debugger import is_debugging
+from opkit.testing._callers import is_debugging, user_line, waiting_frame
 
 THREAD_NAME = "opkit-handler"
 

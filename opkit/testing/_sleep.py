@@ -8,8 +8,7 @@ from collections.abc import Callable, Iterator
 from types import FrameType, ModuleType
 from typing import Any
 
-from opkit.testing._callers import is_library_code, module_of
-from opkit.testing._debugger import is_debugger
+from opkit.testing._callers import is_debugger, is_library_code, module_of
 from opkit.testing._jobs import current_job
 from opkit.testing._sockets import REAL_IO_REMEDY
 from opkit.testing._virtual_time import RealSleep, VirtualLoop

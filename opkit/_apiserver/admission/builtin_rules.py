@@ -1,19 +1,26 @@
 """Decode, default and validate objects of built-in kinds in their storage version."""
 
 import contextlib
+from collections.abc import Callable, Mapping
 
-from opkit._apiserver.admission import builtin_changes, builtin_creation
+from opkit._apiserver.admission import builtin_changes
 from opkit._apiserver.builtins import additions
 from opkit._apiserver.crd_validation import crd
-from opkit._apiserver.errors import Cause
+from opkit._apiserver.errors import Cause, bad_value, forbidden_value
 from opkit._apiserver.kinds.kind import Endpoint
-from opkit._apiserver.validation import checks, objects
+from opkit._apiserver.validation import checks, objects, scheduling
+from opkit._apiserver.validation.field_errors import Found
 from opkit._core.api.body import Raw
 from opkit._kubemodel import decoding, types
 from opkit._kubemodel.errors import DecodeError
 
 POD_SPEC_SUBRESOURCES = ("binding", "ephemeralcontainers", "resize")
 """The subresources that change fields of a Pod that are otherwise immutable."""
+
+
+# The name of a CronJob's Job has 11 more characters, and must fit in a label.
+_CRON_JOB_NAME_LIMIT = 52
+_INGRESS_CLASS = "kubernetes.io/ingress.class"
 
 
 def complete(endpoint: Endpoint, body: Raw, old: Raw | None, unknown: list[str]) -> Raw:
@@ -56,7 +63,7 @@ def causes(endpoint: Endpoint, body: Raw, old: Raw | None, subresource: str) -> 
     if endpoint.kind.group == "events.k8s.io":
         objects.check_new_event(body, old, found)
     if old is None:
-        builtin_creation.check_creation(kind, body, found)
+        _check_creation(kind, body, found)
     elif subresource not in POD_SPEC_SUBRESOURCES:
         builtin_changes.check_change(kind, body, old, found)
     return found
@@ -78,3 +85,60 @@ def _type_of(endpoint: Endpoint) -> str:
     type = types.kind_type(f"{group}/{version.name}" if group else version.name, kind.kind)
     assert type is not None, f"the types of {kind.qualified} are not known"
     return type.name
+
+
+def _check_creation(kind: str, new: Raw, found: Found) -> None:
+    """Append the validation errors that only a new object can have to `found`."""
+    if kind in _CREATION_CHECKS:
+        _CREATION_CHECKS[kind](new, found)
+
+
+def _new_cron_job(new: Raw, found: Found) -> None:
+    name = new["metadata"].get("name", "")
+    if len(name) > _CRON_JOB_NAME_LIMIT:
+        found.append(bad_value("metadata.name", name, f"must be no more than {_CRON_JOB_NAME_LIMIT} characters"))
+
+
+def _new_ingress(new: Raw, found: Found) -> None:
+    annotated = (new["metadata"].get("annotations") or {}).get(_INGRESS_CLASS)
+    if annotated is not None and new["spec"].get("ingressClassName", annotated) != annotated:
+        message = "must match `ingressClassName` when both are specified"
+        found.append(bad_value(f"annotations.{_INGRESS_CLASS}", annotated, message))
+
+
+def _new_job(new: Raw, found: Found) -> None:
+    spec = new["spec"]
+    if spec["manualSelector"]:
+        return
+    generated = additions.job_labels(new["metadata"])
+    labels = spec["template"]["metadata"]["labels"]
+    for key, value in generated.items():
+        if labels[key] != value:
+            found.append(bad_value(f"spec.template.metadata.labels[{key}]", labels, f"must be '{value}'"))
+    if not scheduling.matches(spec["selector"], generated):
+        found.append(bad_value("spec.selector", spec["selector"], "`selector` not auto-generated"))
+
+
+def _new_pod(new: Raw, found: Found) -> None:
+    spec = new["spec"]
+    if "ephemeralContainers" in spec:
+        found.append(forbidden_value("spec.ephemeralContainers", "cannot be set on create"))
+    if "nodeName" in spec and "schedulingGates" in spec:
+        found.append(forbidden_value("spec.nodeName", "cannot be set until all schedulingGates have been cleared"))
+
+
+def _new_service(new: Raw, found: Found) -> None:
+    spec = new["spec"]
+    for field, what in (("clusterIPs", "cluster IPs"), ("ipFamilies", "IP families")):
+        if spec.get("ipFamilyPolicy") == "SingleStack" and len(set(spec.get(field, ()))) > 1:
+            message = f"must be 'RequireDualStack' or 'PreferDualStack' when multiple {what} are specified"
+            found.append(bad_value("spec.ipFamilyPolicy", "SingleStack", message))
+
+
+_CREATION_CHECKS: Mapping[str, Callable[[Raw, Found], None]] = {
+    "CronJob": _new_cron_job,
+    "Ingress": _new_ingress,
+    "Job": _new_job,
+    "Pod": _new_pod,
+    "Service": _new_service,
+}

@@ -1,13 +1,13 @@
 """
-Simulate the CRD controllers: establish new CRDs, and clean up deleted ones.
+Simulate the CRD controllers: check the names of new CRDs for conflicts, establish them, and clean up deleted ones.
 
 Deleting a CRD removes its custom objects, then the CRD, and then its API routes. Each change to a CRD triggers one
 step, whose write triggers the next, so a kind is served as soon as its CRD is stored.
 """
 
 import dataclasses
+from collections.abc import Iterable
 
-from opkit._apiserver.controllers import naming
 from opkit._apiserver.kinds import crds
 from opkit._apiserver.kinds.kind import Endpoint, Kind
 from opkit._apiserver.storage.records import Record
@@ -46,9 +46,9 @@ class CrdController:
     def _reconcile_crd(self, body: Raw, record: Record) -> None:
         """Advance a CRD by one step: accept its names, establish it or clean it up."""
         time = self._context.stamps.time()
-        result = naming.check_names(body, self._context.catalog.all())
+        result = _check_names(body, self._context.catalog.all())
         if result is not None:
-            self._write_status(body, naming.status(body, result, time), record)
+            self._write_status(body, _status_with_names(body, result, time), record)
         elif crds.has_condition(body, "Established"):
             self._serve(crds.kind_of(body), record)
             if _awaits_cleanup(body):
@@ -58,7 +58,7 @@ class CrdController:
             self._serve(crds.kind_of(body), record)
             message = "the initial names have been accepted"
             condition = crds.condition("Established", True, "InitialNamesAccepted", message, time)
-            self._write_status(body, naming.with_condition(body["status"], condition), record)
+            self._write_status(body, _with_condition(body["status"], condition), record)
         elif _awaits_cleanup(body):
             self._remove_finalizer_if_empty(crds.kind_of(body))
 
@@ -116,3 +116,79 @@ def _awaits_cleanup(body: Raw) -> bool:
     meta = body["metadata"]
     has_finalizer = crds.CLEANUP_FINALIZER in (meta.get("finalizers") or ())
     return has_finalizer and bool(meta.get("deletionTimestamp"))
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class _NamingResult:
+    """Store a CRD's accepted names and the last naming conflict, if any."""
+
+    names: Raw
+    reason: str = "NoConflicts"
+    message: str = "no conflicts found"
+
+    @property
+    def is_accepted(self) -> bool:
+        return self.reason == "NoConflicts"
+
+
+def _check_names(body: Raw, kinds: Iterable[Kind]) -> _NamingResult | None:
+    """Check a CRD's requested names for conflicts. Returns `None` if its status is already up to date."""
+    wanted: Raw = body["spec"]["names"]
+    status = body["status"]
+    accepted: Raw = status.get("acceptedNames") or {}
+    if wanted == accepted:
+        return None
+    plural, group = wanted["plural"], body["spec"]["group"]
+    others = [kind for kind in kinds if kind.group == group and kind.plural != plural and not kind.is_plain_storage]
+    resources = {name for kind in others for name in (kind.plural, kind.singular, *kind.short_names)}
+    words = {name for kind in others for name in (kind.kind, kind.list_kind or f"{kind.kind}List")}
+    result = _NamingResult({**accepted, "categories": wanted.get("categories")})
+    for field, reason, used in (
+        ("plural", "PluralConflict", resources),
+        ("singular", "SingularConflict", resources),
+        ("shortNames", "ShortNamesConflict", resources),
+        ("kind", "KindConflict", words),
+        ("listKind", "ListKindConflict", words),
+    ):
+        result = _with_name(result, field, wanted.get(field), reason, used)
+    names = {field: name for field, name in result.names.items() if name or field in ("plural", "kind")}
+    result = dataclasses.replace(result, names=names)
+    is_recorded = any(
+        item["type"] == "NamesAccepted" and item["reason"] == result.reason for item in _conditions(status)
+    )
+    return None if names == accepted and is_recorded else result
+
+
+def _with_name(
+    result: _NamingResult, field: str, name: str | list[str] | None, reason: str, used: set[str]
+) -> _NamingResult:
+    given = name if isinstance(name, list) else [name] if name else []
+    taken = [f'"{one}" is already in use' for one in given if one in used]
+    if taken:
+        return _NamingResult(result.names, reason, taken[0] if len(taken) == 1 else f"[{', '.join(taken)}]")
+    return dataclasses.replace(result, names={**result.names, field: name})
+
+
+def _status_with_names(body: Raw, result: _NamingResult, time: str) -> Raw:
+    """Return a CRD's status with `acceptedNames` and the conditions set from the result of the name conflict check."""
+    updated: Raw = {**body["status"], "acceptedNames": result.names}
+    condition = crds.condition("NamesAccepted", result.is_accepted, result.reason, result.message, time)
+    updated = _with_condition(updated, condition)
+    if crds.has_condition(body, "Established"):
+        return updated
+    reason, message = ("NotAccepted", "not all names are accepted")
+    if result.is_accepted:
+        reason, message = ("Installing", "the initial names have been accepted")
+    return _with_condition(updated, crds.condition("Established", False, reason, message, time))
+
+
+def _with_condition(status: Raw, condition: Raw) -> Raw:
+    """Return a copy of a CRD's status with this condition added, or replacing the one of the same type."""
+    conditions = _conditions(status)
+    if all(item["type"] != condition["type"] for item in conditions):
+        return {**status, "conditions": [*conditions, condition]}
+    return {**status, "conditions": [condition if item["type"] == condition["type"] else item for item in conditions]}
+
+
+def _conditions(status: Raw) -> list[Raw]:
+    return list(status.get("conditions") or ())

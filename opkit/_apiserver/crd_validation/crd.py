@@ -5,11 +5,11 @@ import urllib.parse
 from collections.abc import Iterator
 from typing import Any
 
-from opkit._apiserver.crd_validation import names, versions
+from opkit._apiserver.crd_validation import versions
 from opkit._apiserver.errors import Cause, bad_value, forbidden_value, required, unsupported_value
 from opkit._apiserver.kinds import crds
 from opkit._core.api.body import Raw
-from opkit._core.api.names import dns1035_label_problems
+from opkit._core.api.names import dns1035_label_problems, domain_problems, kind_problem
 
 _REVIEWS = ("v1", "v1beta1")
 _APPROVAL = "api-approved.kubernetes.io"
@@ -40,10 +40,10 @@ def causes(body: Raw, old: Raw | None) -> Iterator[Cause]:
     known, plural = spec["names"], spec["names"].get("plural") or ""
     if old is None and body["metadata"].get("name") != f"{plural}.{spec.get('group') or ''}":
         yield bad_value("metadata.name", body["metadata"].get("name"), 'must be spec.names.plural+"."+spec.group')
-    yield from names.group_causes(spec.get("group") or "", "spec.group")
+    yield from _group_causes(spec.get("group") or "", "spec.group")
     yield from _choice_causes(spec.get("scope"), ("Cluster", "Namespaced"), "spec.scope")
     yield from _version_causes(spec.get("versions"))
-    yield from names.causes(known, "spec.names")
+    yield from _name_causes(known, "spec.names")
     if spec.get("preserveUnknownFields"):
         message = (
             "cannot set to true, set x-kubernetes-preserve-unknown-fields to true in spec.versions[*].schema instead"
@@ -161,3 +161,32 @@ def _stored_version_causes(stored: list[str], given: list[Raw]) -> Iterator[Caus
                 " status.storedVersions"
             )
             yield bad_value(f"status.storedVersions[{index}]", name, message)
+
+
+def _group_causes(group: str, path: str) -> Iterator[Cause]:
+    if not group:
+        yield required(path)
+    elif problems := domain_problems(group):
+        yield bad_value(path, group, ",".join(problems))
+    elif "." not in group:
+        yield bad_value(path, group, "should be a domain with at least one dot")
+
+
+def _name_causes(names: Raw, path: str) -> Iterator[Cause]:
+    """Validate the syntax of a CRD's `spec.names`. Conflicts are detected when the CRD is established."""
+    for field in ("plural", "singular", "kind", "listKind"):
+        name = names.get(field) or ""
+        if not name:
+            yield required(f"{path}.{field}")
+    for field in ("plural", "singular"):
+        if (name := names.get(field) or "") and (problem := ",".join(dns1035_label_problems(name))):
+            yield bad_value(f"{path}.{field}", name, problem)
+    for field in ("kind", "listKind"):
+        if (name := names.get(field) or "") and (problem := kind_problem(name)):
+            yield bad_value(f"{path}.{field}", name, problem)
+    if names.get("kind") and names["kind"] == names.get("listKind"):
+        yield bad_value(f"{path}.listKind", names["listKind"], "kind and listKind may not be the same")
+    for field in ("shortNames", "categories"):
+        for index, name in enumerate(names.get(field) or ()):
+            if problem := ",".join(dns1035_label_problems(name)):
+                yield bad_value(f"{path}.{field}[{index}]", name, problem)

@@ -2,10 +2,15 @@
 
 import dataclasses
 from collections.abc import Iterator
+from typing import Any
 
-from opkit._apiserver.crd_validation import defaults, expressions, structural
+from opkit._apiserver.crd_validation import expressions, structural
 from opkit._apiserver.errors import Cause, bad_value, forbidden_value, required, unsupported_value
+from opkit._apiserver.schemas import cel_rules
+from opkit._apiserver.schemas.checks import SchemaValidator
+from opkit._apiserver.schemas.schema import identity_causes
 from opkit._core.api.body import Raw
+from opkit._kubemodel.structure import SchemaNode, plain, walk
 
 _TYPES = ("array", "boolean", "integer", "number", "object", "string")
 _NOT_SUPPORTED = ("id", "additionalItems", "patternProperties", "definitions", "dependencies", "$ref")
@@ -33,7 +38,7 @@ def causes(schema: Raw, path: str) -> list[Cause]:
     if schema.get("nullable"):
         found.append(forbidden_value(f"{path}.nullable", "nullable cannot be true at the root"))
     if not _has_nonstructural_keywords(schema):
-        found += structural.causes(schema, path) or defaults.causes(schema, path, is_root=True)
+        found += structural.causes(schema, path) or _all_default_causes(schema, path, is_root=True)
     found += _subschema_causes(schema, _SchemaLocation(path, is_root=True))
     # kube-apiserver compiles CEL rules only if the schema is otherwise valid.
     return found or list(_rule_causes(schema, path))
@@ -194,3 +199,39 @@ def _map_causes(schema: Raw, path: str) -> Iterator[Cause]:
 def _other_type(schema: Raw, path: str, message: str) -> Cause:
     kind = schema.get("type")
     return bad_value(f"{path}.type", kind, message) if kind else required(f"{path}.type", message)
+
+
+def _all_default_causes(schema: Raw, path: str, *, is_root: bool = False) -> Iterator[Cause]:
+    """Yield a validation error for each invalid `default` in a CRD schema and its subschemas."""
+    if schema.get("default") is not None:
+        yield from _default_causes(schema, f"{path}.default", is_root=is_root)
+    if isinstance(schema.get("items"), dict):
+        yield from _all_default_causes(schema["items"], f"{path}.items")
+    for name, below in (schema.get("properties") or {}).items():
+        yield from _all_default_causes(below, f"{path}.properties[{name}]")
+
+
+def _default_causes(schema: Raw, path: str, *, is_root: bool) -> Iterator[Cause]:
+    value, structure = plain(schema["default"]), SchemaNode(schema, is_root=is_root)
+    unknown: list[str] = []
+    structure.complete(value, unknown)
+    if unknown:
+        yield bad_value(path, value, "must not have unknown fields")
+    embedded = [nested for nested in walk(value, structure, path) if nested.structure.is_embedded]
+    identities = [cause for nested in embedded if isinstance(nested.value, dict) for cause in identity_causes(nested)]
+    if identities:
+        yield from identities
+        return
+    found, _ = SchemaValidator(_without_int_or_string(schema), any_format=True).validate(value, "")
+    for cause in found or cel_rules.causes(structure, value):
+        field = "" if cause.field in ("", "<nil>") else f".{cause.field.lstrip('.')}"
+        yield Cause(cause.reason, path + field, cause.message)
+
+
+def _without_int_or_string(schema: Any) -> Any:
+    """Return a schema without `x-kubernetes-int-or-string`, which kube-apiserver ignores when it validates defaults."""
+    if isinstance(schema, dict):
+        return {
+            key: _without_int_or_string(below) for key, below in schema.items() if key != "x-kubernetes-int-or-string"
+        }
+    return [_without_int_or_string(below) for below in schema] if isinstance(schema, list) else schema

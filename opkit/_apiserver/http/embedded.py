@@ -13,8 +13,7 @@ from pathlib import Path
 from opkit._apiserver.faults import FaultPlan
 from opkit._apiserver.http.manifests import apply, load, needed_placeholders, needs_webhooks, with_generated_crds
 from opkit._apiserver.http.server import ApiServer, write_kubeconfig
-from opkit._apiserver.http.state import StateSaver, open_store
-from opkit._apiserver.http.state_lock import locked
+from opkit._apiserver.http.state import StateSaver, locked, open_store
 from opkit._apiserver.store import ClusterStore
 from opkit._core.api.body import Raw
 from opkit._core.timing.clock import time_of_day

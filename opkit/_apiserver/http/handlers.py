@@ -10,8 +10,8 @@ from aiohttp import web
 
 from opkit._apiserver import errors, scale
 from opkit._apiserver.faults import FaultPlan
-from opkit._apiserver.http import bodies, notices, queries, views
-from opkit._apiserver.http.routes import NoSuchPath, Route
+from opkit._apiserver.http import bodies, notices, urls, views
+from opkit._apiserver.http.urls import NoSuchPath, Route
 from opkit._apiserver.http.watches import WatchStream
 from opkit._apiserver.kinds.builtin_kinds import RETURNED_WHEN_DELETED
 from opkit._apiserver.storage.records import Record
@@ -19,9 +19,8 @@ from opkit._apiserver.store import ClusterStore
 from opkit._apiserver.webhooks import transport
 from opkit._apiserver.webhooks.exchange import ADMIN
 from opkit._apiserver.writes.delete import DeleteResult
-from opkit._apiserver.writes.evict import EVICTION
 from opkit._apiserver.writes.options import DeleteOptions, Options, bad_options, check_propagation
-from opkit._apiserver.writes.requests import BINDING, TOKEN_REQUEST
+from opkit._apiserver.writes.subresources import BINDING, EVICTION, TOKEN_REQUEST
 
 _WATCH_SECONDS = (1800, 3600)
 """The range of the default watch timeout in seconds. It is random, so that clients reconnect at different times."""
@@ -86,7 +85,7 @@ class ResourceHandlers:
         if request.method in ("GET", "HEAD"):
             if not is_collection:
                 return "get", self._get
-            is_watch = queries.parse_boolean(request.query.get("watch"))
+            is_watch = urls.parse_boolean(request.query.get("watch"))
             return ("watch", self._watch) if is_watch else ("list", self._list)
         if request.method == "POST" and not route.subresource:
             return "create", self._create
@@ -112,13 +111,13 @@ class ResourceHandlers:
         return await self._run(request, route, lambda: _json_response(view.one(record)))
 
     async def _log(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
-        options = queries.parse_log(request)
+        options = urls.parse_log(request)
         pod = self._store.get(route.endpoint, route.name or "", route.namespace).body()
         return web.Response(body=self._store.logs.read(pod, options), content_type="text/plain")
 
     async def _list(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
         view = views.choose(request, route.endpoint)
-        query = queries.parse_list(request, route.namespace, self._store.shards)
+        query = urls.parse_list(request, route.namespace, self._store.shards)
         if query.version is not None and query.version > self._store.version:
             raise errors.too_large_version(query.version, self._store.version)
 
@@ -133,7 +132,7 @@ class ResourceHandlers:
 
     async def _watch(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
         view = views.choose(request, route.endpoint, is_stream=True)
-        query = queries.parse_list(request, route.namespace, self._store.shards)
+        query = urls.parse_list(request, route.namespace, self._store.shards)
         timeout = query.timeout or self._random.uniform(*_WATCH_SECONDS)
         stream = WatchStream(self._store, route.endpoint, view, query, timeout)
         self._streams.add(stream)
@@ -145,7 +144,7 @@ class ResourceHandlers:
     async def _create(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
         if route.endpoint.kind.namespaced and route.namespace is None:
             raise NoSuchPath
-        options = queries.parse_write(request)
+        options = urls.parse_write(request)
         view = views.choose(request, route.endpoint)
         body, warnings = await bodies.read_object(request, route.endpoint)
         options = dataclasses.replace(options, warnings=warnings)
@@ -156,7 +155,7 @@ class ResourceHandlers:
         return await self._run(request, route, respond)
 
     async def _post(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
-        options = queries.parse_write(request, route.subresource)
+        options = urls.parse_write(request, route.subresource)
         body, _ = await bodies.read_object(request, _POSTED[route.subresource])
 
         def respond() -> web.Response:
@@ -166,7 +165,7 @@ class ResourceHandlers:
         return await self._run(request, route, respond)
 
     async def _replace(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
-        options = queries.parse_write(request, route.subresource)
+        options = urls.parse_write(request, route.subresource)
         view = views.choose(request, route.endpoint)
         body, warnings = await bodies.read_object(request, route.endpoint, route.subresource)
         options = dataclasses.replace(options, warnings=warnings)
@@ -181,7 +180,7 @@ class ResourceHandlers:
         return await self._run(request, route, respond)
 
     async def _patch(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
-        options = queries.parse_write(request, route.subresource)
+        options = urls.parse_write(request, route.subresource)
         view = views.choose(request, route.endpoint)
         type, (patch, warnings) = await bodies.read_patch(request, route.endpoint.kind.is_builtin)
         name = route.name or ""
@@ -226,7 +225,7 @@ class ResourceHandlers:
         if route.endpoint.kind.namespaced and route.namespace is None:
             raise NoSuchPath
         view = views.choose(request, route.endpoint)
-        query = queries.parse_list(request, route.namespace, self._store.shards)
+        query = urls.parse_list(request, route.namespace, self._store.shards)
         options = await self._delete_options(request)
 
         def respond() -> web.Response:
@@ -241,7 +240,7 @@ class ResourceHandlers:
             return DeleteOptions.parse(body)
         return DeleteOptions(
             propagation=check_propagation(request.query.get("propagationPolicy")),
-            dry_run=queries.parse_dry_run(request),
+            dry_run=urls.parse_dry_run(request),
         )
 
 

@@ -11,7 +11,7 @@ from typing import Any
 
 from opkit._apiserver.cluster import SimulatedCluster
 from opkit._apiserver.store import ClusterStore
-from opkit._apiserver.webhooks.matching import Webhook
+from opkit._apiserver.webhooks.admission import Webhook
 from opkit._core.api.body import Raw, reference
 from opkit._crd.placeholders import is_placeholder
 from opkit._files import reader

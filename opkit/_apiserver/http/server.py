@@ -17,11 +17,11 @@ from aiohttp import web
 
 from opkit._apiserver import errors
 from opkit._apiserver.faults import FaultPlan
-from opkit._apiserver.http import notices, routes, transports, views
+from opkit._apiserver.http import notices, urls, views, watches
 from opkit._apiserver.http.documents import discovery, openapi
 from opkit._apiserver.http.handlers import ResourceHandlers
 from opkit._apiserver.http.protobuf import swagger
-from opkit._apiserver.http.routes import NoSuchPath
+from opkit._apiserver.http.urls import NoSuchPath
 from opkit._apiserver.store import ClusterStore
 from opkit._core.api.body import Raw
 from opkit._logging import get_logger
@@ -179,7 +179,7 @@ class ApiServer:
             if parts == ["openapi", "v2"] and swagger.MEDIA_TYPE in request.headers.get("Accept", ""):
                 return web.Response(body=swagger.encode(document), content_type=f"{swagger.MEDIA_TYPE}.v1.0+protobuf")
             return views.document(document)
-        return await self._requests.respond(request, routes.resolve(self.store, parts))
+        return await self._requests.respond(request, urls.resolve(self.store, parts))
 
     def _authenticate(self, request: web.BaseRequest, parts: list[str]) -> str:
         """
@@ -191,7 +191,7 @@ class ApiServer:
         while parts and self._is_token(parts[0]):  # a client may add the prefix to a path that already has it
             prefix = f"/{parts.pop(0)}"
         given = request.headers.get("Authorization")
-        if given is None and (named := transports.token(request)) is not None:
+        if given is None and (named := watches.websocket_token(request)) is not None:
             given = f"Bearer {named}"
         if given is None and (prefix or (parts and (parts[0] in _HEALTH or parts[0] == "version"))):
             return prefix

@@ -1,16 +1,19 @@
 """
-Persist the store in a file, with one JSON line for the header and one for each object.
+Persist the store in a file, with one JSON line for the header and one for each object. A lock keeps others out.
 
 The file is replaced atomically, so a crash leaves either the old or the new state. Changes since the last save (a
 fraction of a second, or more for a large state) are lost.
 """
 
 import asyncio
+import contextlib
+import errno
 import hashlib
 import json
 import os
+import sys
 import tempfile
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from types import TracebackType
 
@@ -212,3 +215,58 @@ class StateSaver:
             # Records never change, so this snapshot stays consistent while a thread writes it.
             version, records = self._store.version, list(self._store.all_records())
             await asyncio.to_thread(save, self._path, version, records)
+
+
+@contextlib.contextmanager
+def locked(path: Path) -> Iterator[None]:
+    """Lock a state file until the block or the process ends. Raises `StateError`."""
+    # The state file itself is replaced by every save, so the lock is on a file beside it.
+    lock = path.absolute().with_name(f".{path.name}.lock")
+    try:
+        if lock.is_symlink() or _has_content(lock):
+            raise StateError(
+                f"the state file {path} can't be locked, because {lock} is not opkit's lock file; "
+                "move that file, or pass another path to --data"
+            )
+        while (handle := _acquire(lock)) is None:
+            pass
+    except BlockingIOError:
+        raise StateError(
+            f"the state file {path} is in use by another process; stop that process, or pass another path to --data"
+        ) from None
+    except OSError as error:
+        raise StateError(f"the state file {path} can't be written: {error.strerror}") from None
+    try:
+        yield
+    finally:
+        with contextlib.suppress(OSError):
+            lock.unlink()
+        os.close(handle)
+
+
+def _has_content(lock: Path) -> bool:
+    try:
+        return lock.stat().st_size > 0
+    except FileNotFoundError:
+        return False
+
+
+def _acquire(lock: Path) -> int | None:
+    """Lock a file and return its descriptor, or `None` if the previous holder deleted the file before it was locked."""
+    with contextlib.ExitStack() as stack:
+        handle = os.open(lock, os.O_RDWR | os.O_CREAT, 0o600)
+        stack.callback(os.close, handle)
+        if sys.platform != "win32":
+            try:
+                # Unlike flock, this lock is not inherited by processes that handlers fork.
+                os.lockf(handle, os.F_TLOCK, 0)
+            except OSError as error:
+                if error.errno in (errno.EAGAIN, errno.EACCES):
+                    raise BlockingIOError from None
+                if error.errno not in (errno.ENOLCK, errno.ENOTSUP):  # a file system without locks
+                    raise
+        with contextlib.suppress(FileNotFoundError):
+            if os.path.samestat(os.fstat(handle), lock.stat()):
+                stack.pop_all()
+                return handle
+    return None

@@ -1,19 +1,22 @@
 """
-Send the store's events to a watch client.
+Send the store's events to a watch client, as lines of a chunked response or as WebSocket messages.
 
 The store never waits for a client. If one reads too slowly, its watch is closed and it must relist.
 """
 
 import asyncio
+import base64
+import binascii
 import contextlib
 import functools
+from collections.abc import Callable
+from typing import Protocol
 
 from aiohttp import web
 
 from opkit._apiserver.faults import FaultPlan, WatchFaults
-from opkit._apiserver.http import transports, views
-from opkit._apiserver.http.queries import ListQuery
-from opkit._apiserver.http.transports import WatchTransport
+from opkit._apiserver.http import views
+from opkit._apiserver.http.urls import ListQuery
 from opkit._apiserver.http.views import ObjectView
 from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.storage.watchers import BOOKMARK_INTERVAL, BufferedEvent, Watcher
@@ -24,6 +27,13 @@ from opkit.errors import ApiError
 
 # Send a bookmark this many seconds before the timeout, so that the client can resume without a list.
 _LAST_BOOKMARK = 2.0
+
+
+# Browsers can't set WebSocket headers, so they send the token as a subprotocol.
+_BEARER = "base64url.bearer.authorization.k8s.io."
+_PROTOCOLS = "Sec-WebSocket-Protocol"
+# The timeout for the client's close frame.
+_CLOSE_TIMEOUT = 1.0
 
 
 class WatchStream:
@@ -47,7 +57,7 @@ class WatchStream:
         self._wakeup.wake()
 
     async def serve(self, request: web.BaseRequest, faults: FaultPlan) -> web.StreamResponse:
-        transport = transports.choose(request, self.stop)
+        transport = _choose_transport(request, self.stop)
         stream = WatchFaults(self._endpoint.kind.plural, self._wakeup.fail, self._wakeup.wake)
         since = None if self._query.initial_events else self._start
         try:
@@ -76,7 +86,7 @@ class WatchStream:
             watcher.close()
         return await transport.close()
 
-    async def _pump(self, transport: WatchTransport, watcher: Watcher, stream: WatchFaults) -> None:
+    async def _pump(self, transport: _WatchTransport, watcher: Watcher, stream: WatchFaults) -> None:
         loop = asyncio.get_running_loop()
         is_first = True
         while True:
@@ -118,3 +128,101 @@ class WatchStream:
         started.
         """
         return self._query.bookmarks and left > 0 and self._store.version > self._start
+
+
+class _WatchTransport(Protocol):
+    """Deliver watch events to one client."""
+
+    async def open(self, request: web.BaseRequest) -> None: ...
+
+    async def send(self, events: list[bytes]) -> None: ...
+
+    async def close(self) -> web.StreamResponse: ...
+
+
+class _ChunkedTransport:
+    """Send each event as one line of a chunked response."""
+
+    def __init__(self) -> None:
+        self._response = web.StreamResponse(headers={"Content-Type": "application/json", "Cache-Control": "no-cache"})
+        self._response.enable_chunked_encoding()
+
+    async def open(self, request: web.BaseRequest) -> None:
+        await self._response.prepare(request)
+
+    async def send(self, events: list[bytes]) -> None:
+        await self._response.write(b"".join(events))
+
+    async def close(self) -> web.StreamResponse:
+        return self._response  # aiohttp ends it
+
+
+class WebSocketTransport:
+    """Send each event as a WebSocket text message. Client messages other than close are ignored."""
+
+    def __init__(self, protocols: tuple[str, ...], on_close: Callable[[], None]) -> None:
+        self._socket = web.WebSocketResponse(protocols=protocols, timeout=_CLOSE_TIMEOUT)
+        self._on_close = on_close
+        self._listening: asyncio.Task[None] | None = None
+
+    async def open(self, request: web.BaseRequest) -> None:
+        await self._socket.prepare(request)
+        self._listening = asyncio.create_task(self._listen())
+
+    async def _listen(self) -> None:
+        async for _ in self._socket:
+            pass
+        self._on_close()
+
+    async def send(self, events: list[bytes]) -> None:
+        for event in events:
+            await self._socket.send_str(event.decode())
+
+    async def close(self) -> web.StreamResponse:
+        await self._socket.close()
+        if self._listening is not None:
+            await self._listening
+        return self._socket
+
+
+def _choose_transport(request: web.BaseRequest, on_close: Callable[[], None]) -> _WatchTransport:
+    """
+    Return a chunked-response or WebSocket transport for a watch, as the client requests.
+
+    Raises 400 or 403 for an invalid WebSocket handshake.
+    """
+    if not _is_websocket(request):
+        return _ChunkedTransport()
+    if "://" not in request.headers.get("Origin", ""):
+        raise ApiError.of(403, "Forbidden", "a WebSocket needs an Origin header that is a URL")
+    protocols = tuple(name for name in _protocols(request) if not name.startswith(_BEARER))
+    if len(protocols) > 1 or not web.WebSocketResponse(protocols=protocols).can_prepare(request):
+        raise ApiError.of(
+            400, "BadRequest", "the WebSocket handshake is malformed, or offers more than one subprotocol"
+        )
+    return WebSocketTransport(protocols, on_close)
+
+
+def _is_websocket(request: web.BaseRequest) -> bool:
+    headers = request.headers
+    return headers.get("Upgrade", "").lower() == "websocket" and "upgrade" in headers.get("Connection", "").lower()
+
+
+def websocket_token(request: web.BaseRequest) -> str | None:
+    """
+    Return the bearer token that a WebSocket client sent as a subprotocol.
+
+    The token is ignored unless the client offers another subprotocol too.
+    """
+    names = _protocols(request) if _is_websocket(request) else []
+    found = [name.removeprefix(_BEARER) for name in names if name.startswith(_BEARER)]
+    if len(found) != 1 or len(names) < 2:
+        return None
+    try:
+        return base64.urlsafe_b64decode(found[0] + "=" * (-len(found[0]) % 4)).decode()
+    except binascii.Error, UnicodeError:
+        return None
+
+
+def _protocols(request: web.BaseRequest) -> list[str]:
+    return [name.strip() for name in request.headers.get(_PROTOCOLS, "").split(",") if name.strip()]

@@ -9,9 +9,10 @@ import json
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.schemas.checks import same
 from opkit._core.api.body import Raw
-from opkit._kubemodel.field_rules import MergeRules
+from opkit._kubemodel.field_rules import MergeRules, SchemaRules, builtin_rules
 
 Path = tuple[str, ...]
 Fields = frozenset[Path]
@@ -157,3 +158,10 @@ def show(path: Path) -> str:
         elif step.startswith("i:"):
             text += f"[{step[2:]}]"
     return text
+
+
+def rules_of(endpoint: Endpoint) -> MergeRules:
+    """Return the server-side apply merge rules of a built-in or custom kind in one API version."""
+    if endpoint.version.schema is not None:
+        return SchemaRules(endpoint.version.schema.source, is_root=True)
+    return builtin_rules(endpoint.api_version, endpoint.kind.kind)

@@ -1,18 +1,18 @@
 """
 Maintain `metadata.managedFields`, which records the fields that each manager owns.
 
-Each entry has a manager, an operation (Update or Apply), a version and a subresource. Conflicts are detected in
-`server_side_apply`.
+Each entry has a manager, an operation (Update or Apply), a version and a subresource. With a conversion webhook, the
+fields of another version have other paths. Conflicts are detected in `server_side_apply`.
 """
 
 import dataclasses
+from collections.abc import Callable
 from typing import Any
 
 from opkit._apiserver.kinds.kind import Endpoint
-from opkit._apiserver.merging import fieldsets, versions
-from opkit._apiserver.merging.endpoint_rules import rules_of
-from opkit._apiserver.merging.fieldsets import Fields
-from opkit._core.api.body import Raw
+from opkit._apiserver.merging import fieldsets
+from opkit._apiserver.merging.fieldsets import Fields, rules_of
+from opkit._core.api.body import Raw, clone, without_nulls
 
 UPDATE, APPLY = "Update", "Apply"
 
@@ -110,8 +110,8 @@ def updated(endpoint: Endpoint, old: Raw, new: Raw, manager: str, subresource: s
     mine = ManagerEntry(manager, UPDATE, endpoint.api_version, subresource, changed, time)
     kept = []
     for entry in entries:
-        if (other := versions.other_version(endpoint, entry.api_version)) is not None:
-            before, after = (versions.in_version(endpoint, other, body) for body in (old, new))
+        if (other := other_version(endpoint, entry.api_version)) is not None:
+            before, after = (in_version(endpoint, other, body) for body in (old, new))
             theirs = frozenset().union(*fieldsets.changed(before, after, rules_of(other)))
             kept.append(dataclasses.replace(entry, fields=entry.fields - theirs))
         elif entry.owner == mine.owner:
@@ -120,3 +120,27 @@ def updated(endpoint: Endpoint, old: Raw, new: Raw, manager: str, subresource: s
         else:
             kept.append(dataclasses.replace(entry, fields=entry.fields - lost))
     return [*kept, mine]
+
+
+def other_version(endpoint: Endpoint, api_version: str) -> Endpoint | None:
+    """Return the version of a `managedFields` entry if its paths may differ from the endpoint's, or else `None`."""
+    if api_version == endpoint.api_version or not endpoint.has_converter:
+        return None
+    return endpoint.sibling(api_version.rpartition("/")[2])
+
+
+def in_version(endpoint: Endpoint, other: Endpoint, body: Raw) -> Raw:
+    """Convert an object that has not been validated, and may be incomplete."""
+    return endpoint.convert(body, other, is_partial=True)
+
+
+def translated(endpoint: Endpoint, other: Endpoint, body: Raw, remove: Callable[[Raw], None]) -> Fields:
+    """Return the fields of `body` that change when `remove` deletes fields from it in the version `other`."""
+    whole = in_version(endpoint, other, body)
+    reduced = clone(whole)
+    remove(reduced)
+    reduced = without_nulls(reduced)
+    before, after = in_version(other, endpoint, whole), in_version(other, endpoint, reduced)
+    rules = rules_of(endpoint)
+    changed, removed = fieldsets.changed(before, after, rules)
+    return (changed | removed) & fieldsets.of(body, rules)

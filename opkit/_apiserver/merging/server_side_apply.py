@@ -1,4 +1,8 @@
-"""Merge an apply configuration into a copy of an object, and update field ownership."""
+"""
+Merge an apply configuration into a copy of an object, and update field ownership.
+
+A body with undeclared fields or wrong types is rejected. Other writes prune undeclared fields.
+"""
 
 import dataclasses
 import json
@@ -7,15 +11,19 @@ from typing import Any
 
 from opkit._apiserver import errors
 from opkit._apiserver.kinds.kind import Endpoint
-from opkit._apiserver.merging import fieldsets, managers, typed, versions
-from opkit._apiserver.merging.endpoint_rules import rules_of
-from opkit._apiserver.merging.fieldsets import Fields, Path
+from opkit._apiserver.merging import fieldsets, managers
+from opkit._apiserver.merging.fieldsets import Fields, Path, rules_of
 from opkit._apiserver.merging.managers import APPLY, ManagerEntry
 from opkit._core.api.body import Raw, clone
 from opkit._kubemodel.field_rules import MergeRules
 from opkit._kubemodel.field_sets import ItemIndex, keys_of
+from opkit.errors import ApiError
 
 _METADATA = ("f:metadata",)
+
+
+_NULL_IN_MAP = "with keys may not have a null element"
+_NULL_IN_SET = "without keys has an element that's an explicit null"
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -34,7 +42,7 @@ def merge(
 
     Raises 500 for undeclared fields. Unless `force` is set, raises 409 for changes to fields that other managers own.
     """
-    typed.check(endpoint, config, live["metadata"].get("name") or config["metadata"].get("name") or "")
+    _check_types(endpoint, config, live["metadata"].get("name") or config["metadata"].get("name") or "")
     rules = rules_of(endpoint)
     entries = managers.read(live["metadata"])
     wanted = fieldsets.applied(config, rules)
@@ -71,21 +79,21 @@ def _overwritten_fields(live: Raw, merged: Raw, rules: MergeRules) -> Fields:
 
 def _contested_in(endpoint: Endpoint, entry: ManagerEntry, live: Raw, merged: Raw, contested: Fields) -> Fields:
     """Return the fields that an apply changes, in the API version of a `managedFields` entry."""
-    if (other := versions.other_version(endpoint, entry.api_version)) is None:
+    if (other := managers.other_version(endpoint, entry.api_version)) is None:
         return contested
-    before, after = (versions.in_version(endpoint, other, body) for body in (live, merged))
+    before, after = (managers.in_version(endpoint, other, body) for body in (live, merged))
     return _overwritten_fields(before, after, rules_of(other))
 
 
 def _fields_in(endpoint: Endpoint, entry: ManagerEntry, body: Raw) -> Fields:
     """Return the fields of a `managedFields` entry in the endpoint's API version."""
-    if (other := versions.other_version(endpoint, entry.api_version)) is None:
+    if (other := managers.other_version(endpoint, entry.api_version)) is None:
         return entry.fields
 
     def remove(converted: Raw) -> None:
         _remove(converted, entry.fields, fieldsets.of(converted, rules_of(other)) - entry.fields)
 
-    return versions.translated(endpoint, other, body, remove)
+    return managers.translated(endpoint, other, body, remove)
 
 
 def _raise_conflicts(lost: list[tuple[ManagerEntry, Fields]]) -> None:
@@ -214,3 +222,70 @@ def _branches(node: Any, paths: Iterable[Path]) -> list[tuple[str, Any, list[Pat
         for step in index.steps_to(item)
         if all(name in item for name in keys_of(step))
     ]
+
+
+def _check_types(endpoint: Endpoint, config: Raw, name: str) -> None:
+    """Check an applied body against its kind's schema. As in kube-apiserver, an invalid field causes HTTP 500."""
+    rules = rules_of(endpoint)
+    for key, value in config.items():
+        if key == "metadata":  # its types were checked during decoding
+            lists = {field: items for field, items in value.items() if isinstance(items, list) and None in items}
+            problem = _problem(lists, rules.field(key), ("f:metadata",))
+        else:
+            problem = "" if key in ("apiVersion", "kind") else _field_problem(key, value, rules, ())
+        if problem:
+            target = f"/{name}; {endpoint.kind.group}/{endpoint.version.name}, Kind={endpoint.kind.kind}"
+            raise ApiError.of(500, "", f"failed to create typed patch object ({target}): {problem}")
+
+
+def _field_problem(name: str, value: Any, rules: MergeRules, path: Path) -> str:
+    path = (*path, f"f:{name}")
+    if not rules.declares(name):
+        return f"{fieldsets.show(path)}: field not declared in schema"
+    return _problem(value, rules.field(name), path)
+
+
+def _problem(value: Any, rules: MergeRules, path: Path) -> str:
+    if value is None or not rules.expects:
+        return ""
+    found = _describe_value(value)
+    if found != rules.expects:
+        return f"{fieldsets.show(path)}: expected {rules.expects}, got {found}"
+    if isinstance(value, dict):
+        problems = (_field_problem(key, item, rules, path) for key, item in value.items())
+    elif isinstance(value, list):
+        return _items_problem(value, rules, path)
+    else:
+        return ""
+    return next(filter(None, problems), "")
+
+
+def _items_problem(items: list[Any], rules: MergeRules, path: Path) -> str:
+    seen = set()
+    below = rules.item()
+    for index, item in enumerate(items):
+        step = f"i:{index}"
+        if item is None and (rules.keys or rules.is_set):
+            what = _NULL_IN_MAP if rules.keys else _NULL_IN_SET
+            return f"{fieldsets.show(path)}: element {index}: associative list {what}"
+        if rules.keys and isinstance(item, dict):
+            step = fieldsets.item_step(item, rules.keys)
+            if step == "k:{}" and item.keys().isdisjoint(rules.keys):
+                message = f"associative list with keys has an element that omits all key fields {list(rules.keys)}"
+                return f"{fieldsets.show(path)}: element {index}: {message}"
+        elif rules.is_set:
+            step = fieldsets.value_step(item)
+        if step in seen:
+            return f"{fieldsets.show(path)}: duplicate entries for key {fieldsets.show((step,))}"
+        seen.add(step)
+        if problem := _problem(item, below, (*path, step)):
+            return problem
+    return ""
+
+
+def _describe_value(value: Any) -> str:
+    if isinstance(value, bool):
+        return "boolean"
+    if isinstance(value, (int, float)):
+        return "numeric"
+    return "string" if isinstance(value, str) else "list" if isinstance(value, list) else "map"

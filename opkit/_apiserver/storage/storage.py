@@ -1,11 +1,16 @@
-"""Store all objects by kind under one resourceVersion counter, and notify subscribers of each change."""
+"""
+Store all objects by kind under one resourceVersion counter, and notify subscribers of each change.
+
+The node ports of Services are indexed, so that a write need not read the other Services.
+"""
 
 import dataclasses
+from collections import Counter
 from collections.abc import Callable
+from typing import Any
 
 from opkit._apiserver import errors
 from opkit._apiserver.storage.collection import Collection
-from opkit._apiserver.storage.node_ports import SERVICES, NodePortIndex
 from opkit._apiserver.storage.records import Record, StoredChange
 from opkit._core.api.body import Raw
 
@@ -17,6 +22,10 @@ FIRST_VERSION = 500
 
 Key = tuple[str, str]
 """The (API group, plural) under which the objects of one kind are stored."""
+
+
+SERVICES = ("", "services")
+"""The (API group, plural) under which Services are stored."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -40,7 +49,7 @@ class Storage:
 
     def __init__(self, history_limit: int, buffer_limit: int) -> None:
         self.version = FIRST_VERSION
-        self.node_ports = NodePortIndex()
+        self.node_ports = _NodePortIndex()
         self._limits = (history_limit, buffer_limit)
         self._collections: dict[Key, Collection] = {}
         self._subscribers: list[Subscriber] = []
@@ -130,3 +139,35 @@ class Storage:
             "watchers": sum(collection.watchers for collection in self._collections.values()),
             "version": self.version,
         }
+
+
+class _NodePortIndex:
+    """Track which node ports are taken. An old state file may have several Services with the same port."""
+
+    def __init__(self) -> None:
+        self._users: Counter[int] = Counter()
+
+    def __contains__(self, number: object) -> bool:
+        return number in self._users
+
+    def track(self, change: StoredChange) -> None:
+        """Update the index for a change to a Service."""
+        if change.previous is not None:
+            for number in node_ports_of(change.previous.body()):
+                self._users[number] -= 1
+                if not self._users[number]:
+                    del self._users[number]
+        if change.type != "DELETED":
+            self._users.update(node_ports_of(change.record.body()))
+
+
+def node_ports_of(service: Raw) -> set[int]:
+    """Return a Service's node ports, including that of its health check. An old state file may have invalid bodies."""
+    ports = _field(service.get("spec"), "ports")
+    numbers = [_field(port, "nodePort") for port in ports] if isinstance(ports, list) else []
+    numbers.append(_field(service.get("spec"), "healthCheckNodePort"))
+    return {number for number in numbers if isinstance(number, int)}
+
+
+def _field(parent: Any, name: str) -> Any:
+    return parent.get(name) if isinstance(parent, dict) else None

@@ -6,7 +6,7 @@ Required fields and enums come from `types.json`, and appear here only where kub
 
 from collections.abc import Mapping
 
-from opkit._apiserver.builtins import formats, schedules
+from opkit._apiserver.builtins import formats
 from opkit._apiserver.builtins.formats import Format
 from opkit._apiserver.validation import resources
 from opkit._core.api.names import dns_label_problems, domain_problems, key_problems, segment_problems
@@ -162,10 +162,10 @@ PROBLEMS: Mapping[str, Format] = {
     "autoscaling.v2.MetricIdentifier.name": segment_problems,
     "autoscaling.v2.MetricTarget.averageUtilization": formats.positive,
     "batch.v1.CronJobSpec.failedJobsHistoryLimit": formats.not_negative,
-    "batch.v1.CronJobSpec.schedule": schedules.schedule,
+    "batch.v1.CronJobSpec.schedule": formats.schedule,
     "batch.v1.CronJobSpec.startingDeadlineSeconds": formats.not_negative,
     "batch.v1.CronJobSpec.successfulJobsHistoryLimit": formats.not_negative,
-    "batch.v1.CronJobSpec.timeZone": schedules.time_zone,
+    "batch.v1.CronJobSpec.timeZone": formats.time_zone,
     "batch.v1.JobSpec.activeDeadlineSeconds": formats.not_negative,
     "batch.v1.JobSpec.backoffLimit": formats.not_negative,
     "batch.v1.JobSpec.backoffLimitPerIndex": formats.not_negative,

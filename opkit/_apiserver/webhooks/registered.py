@@ -1,8 +1,8 @@
 """Hold the webhooks that are registered with a store."""
 
+from opkit._apiserver.webhooks.admission import Webhook
 from opkit._apiserver.webhooks.conversion import WebhookConverter
 from opkit._apiserver.webhooks.exchange import Dispatcher, Transport
-from opkit._apiserver.webhooks.matching import Webhook
 from opkit._core.api.body import Raw
 
 

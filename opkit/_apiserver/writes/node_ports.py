@@ -10,7 +10,7 @@ from collections.abc import Container, Iterable
 
 from opkit._apiserver import errors
 from opkit._apiserver.kinds.kind import Kind
-from opkit._apiserver.storage.node_ports import SERVICES
+from opkit._apiserver.storage.storage import SERVICES
 from opkit._core.api.body import Raw
 
 # The default range. Automatic allocation uses the ports below `_FIRST_DYNAMIC` last, to leave them to manifests.

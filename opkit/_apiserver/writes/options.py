@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from opkit._apiserver import errors
-from opkit._apiserver.admission import names
+from opkit._apiserver.admission import metadata
 from opkit._apiserver.errors import Cause, unsupported_value
 from opkit._apiserver.kinds.kind import Endpoint, Kind
 from opkit._core.api.body import Raw
@@ -47,7 +47,7 @@ class Options:
     def warn_about_finalizers(self, endpoint: Endpoint, new: Raw, old: Raw | None = None) -> None:
         """Warn about new finalizers that are not domain-qualified."""
         if not endpoint.kind.is_builtin and "finalizers" in new:
-            for warning in names.finalizer_warnings(new["finalizers"], (old or {}).get("finalizers") or ()):
+            for warning in metadata.finalizer_warnings(new["finalizers"], (old or {}).get("finalizers") or ()):
                 self.warn(warning)
 
     def validate_fields(self, endpoint: Endpoint, unknown: list[str], patched: Raw | None = None) -> None:

@@ -9,7 +9,7 @@ from opkit._apiserver.admission.builtin_rules import POD_SPEC_SUBRESOURCES
 from opkit._apiserver.errors import Cause, bad_value
 from opkit._apiserver.kinds.builtin_kinds import GENERATION_METADATA, REQUIRES_RESOURCE_VERSION
 from opkit._apiserver.kinds.kind import Endpoint, Kind
-from opkit._apiserver.merging import managers, patches, strategic
+from opkit._apiserver.merging import managers, patches
 from opkit._apiserver.merging.managers import ManagerEntry
 from opkit._apiserver.schemas.checks import same
 from opkit._apiserver.storage.records import Record
@@ -51,9 +51,7 @@ def _patched(endpoint: Endpoint, document: Raw, change: Any, type: str) -> Raw:
         return patches.apply_merge_patch(document, change)
     # Only built-in kinds have strategic merge keys.
     if type == "strategic" and endpoint.kind.is_builtin:
-        return strategic.apply_strategic_patch(
-            document, change, builtin_rules(endpoint.api_version, endpoint.kind.kind)
-        )
+        return patches.apply_strategic_patch(document, change, builtin_rules(endpoint.api_version, endpoint.kind.kind))
     raise errors.unsupported_media(f"{type} patches are not supported for {endpoint.kind.qualified}")
 
 

@@ -7,7 +7,7 @@ from typing import Any
 from opkit._client.injected.credentials import ClientCredentials, CredentialSource
 from opkit._client.injected.writes import OnWrite as OnWrite
 from opkit._client.transport.fence import Fence
-from opkit._client.transport.server_warnings import ServerWarnings
+from opkit._client.transport.responses import ServerWarnings
 from opkit.errors import CredentialsError
 
 _PACKAGES = {"kubernetes": "kubernetes", "kubernetes_asyncio": "kubernetes_asyncio", "pykube": "pykube-ng"}

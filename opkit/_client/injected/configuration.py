@@ -4,8 +4,13 @@ import urllib.parse
 import urllib.request
 from typing import Any
 
-from opkit._client.auth.connection_info import ConnectionInfo, impersonation_headers, tls_server_name
-from opkit._client.auth.urls import basic_auth, without_userinfo
+from opkit._client.auth.connection_info import (
+    ConnectionInfo,
+    basic_auth,
+    impersonation_headers,
+    tls_server_name,
+    without_userinfo,
+)
 from opkit._client.injected.credentials import ClientCredentials
 
 

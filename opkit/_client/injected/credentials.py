@@ -13,7 +13,7 @@ from typing import Any, Protocol
 
 from opkit._client.auth.connection_info import ConnectionInfo
 from opkit._client.transport.fence import Fence, is_write
-from opkit._client.transport.server_warnings import ServerWarnings
+from opkit._client.transport.responses import ServerWarnings
 
 
 class CredentialSource(Protocol):

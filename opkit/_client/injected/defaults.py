@@ -5,7 +5,7 @@ import sys
 import urllib.parse
 
 from opkit._client.injected.credentials import ClientCredentials, CredentialSource
-from opkit._client.transport.server_warnings import ServerWarnings
+from opkit._client.transport.responses import ServerWarnings
 from opkit._logging import get_logger
 from opkit.errors import CredentialsError
 

@@ -1,6 +1,7 @@
 """Create the `kubernetes` client that handlers receive."""
 
 import io
+import threading
 from typing import Any
 
 import urllib3
@@ -12,7 +13,6 @@ from opkit._client.auth.connection_info import ConnectionInfo
 from opkit._client.injected import pools
 from opkit._client.injected.configuration import configure, set_token
 from opkit._client.injected.credentials import ClientCredentials
-from opkit._client.injected.streams import SharedApiClient
 from opkit._client.injected.writes import OnWrite, parse_write, send_and_report_write
 from opkit._core.api.secret_errors import is_secret_path, redacted_response
 from opkit._crd.library_objects import is_typed_model
@@ -32,7 +32,7 @@ def new_configuration(credentials: ClientCredentials) -> Any:
 def new_client(credentials: ClientCredentials, on_write: OnWrite) -> Any:
     """Return a `kubernetes.client.ApiClient` that sends its requests with the operator's connection settings."""
     configuration = new_configuration(credentials)
-    api = SharedApiClient(configuration)
+    api = _SharedApiClient(configuration)
     rest: Any = api.rest_client
     plain = rest.request
     plain_sanitize: Any = api.sanitize_for_serialization
@@ -135,3 +135,43 @@ def _replace_body(response: Any, body: bytes) -> None:
     response.response = urllib3.HTTPResponse(
         io.BytesIO(body), headers, response.status, reason=response.reason, preload_content=False
     )
+
+
+class _ThreadLocalWhileStreaming:
+    """Wrap a method so that a replacement by `kubernetes.stream` affects only the thread that made it."""
+
+    def __set_name__(self, owner: type, name: str) -> None:
+        self._name = name
+
+    def __get__(self, api: _SharedApiClient | None, owner: type) -> Any:
+        if api is None:
+            return getattr(client.ApiClient, self._name)
+        replaced = vars(api._streaming).get(self._name) or vars(api).get(self._name)
+        return replaced or getattr(super(_SharedApiClient, api), self._name)
+
+    def __set__(self, api: _SharedApiClient, method: Any) -> None:
+        function = getattr(method, "func", method)  # older versions assign a partial
+        if str(getattr(function, "__module__", "")).startswith("kubernetes.stream"):
+            vars(api._streaming)[self._name] = method
+        elif vars(api._streaming).pop(self._name, None) is None:
+            vars(api)[self._name] = method  # other replacements, such as for tracing, apply to all threads
+
+    def __delete__(self, api: _SharedApiClient) -> None:
+        vars(api).pop(self._name, None)
+
+
+class _SharedApiClient(client.ApiClient):
+    """
+    Act as a `kubernetes` client that concurrent handlers can pass to `kubernetes.stream`.
+
+    During an exec, attach or port-forward, that module replaces a method of the client with one that opens a WebSocket.
+    Other handlers' requests would use it too, and two overlapping calls could leave it in place forever.
+    """
+
+    # Which of these is replaced depends on the library's version.
+    call_api = _ThreadLocalWhileStreaming()
+    request = _ThreadLocalWhileStreaming()
+
+    def __init__(self, configuration: Any) -> None:
+        self._streaming = threading.local()
+        super().__init__(configuration)

@@ -7,10 +7,16 @@ from typing import Any
 
 import urllib3
 
-from opkit._client.auth.connection_info import ConnectionInfo, identity_headers, tls_context, tls_server_name
-from opkit._client.auth.urls import basic_auth, without_userinfo
+from opkit._client.auth.connection_info import (
+    ConnectionInfo,
+    basic_auth,
+    identity_headers,
+    tls_context,
+    tls_server_name,
+    without_userinfo,
+)
 from opkit._client.injected.configuration import proxy_headers, proxy_of
-from opkit._client.transport.keepalive import KEEPALIVE_OPTIONS
+from opkit._client.transport.http import KEEPALIVE_OPTIONS
 
 
 def pool_manager(info: ConnectionInfo, **options: Any) -> urllib3.PoolManager:

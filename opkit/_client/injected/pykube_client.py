@@ -5,8 +5,7 @@ from typing import Any
 import pykube
 from pykube.http import KubernetesHTTPAdapter
 
-from opkit._client.auth.connection_info import ConnectionInfo
-from opkit._client.auth.urls import without_userinfo
+from opkit._client.auth.connection_info import ConnectionInfo, without_userinfo
 from opkit._client.injected import pools
 from opkit._client.injected.configuration import proxy_of
 from opkit._client.injected.credentials import ClientCredentials

@@ -1,15 +1,30 @@
-"""Convert error responses and connection failures to `ApiError`."""
+"""Convert error responses and connection failures to `ApiError`, and log the `Warning` headers of responses."""
 
 import email.utils
 import json
-from collections.abc import Mapping
+import re
+import threading
+from collections.abc import Iterable, Mapping
 
 from opkit._client.decoding import TooDeep
 from opkit._client.transport.retries import is_unparsable
+from opkit._core.bounded_dict import BoundedDict
+from opkit._core.safe_text import escape_line
+from opkit._logging import get_logger
 from opkit.errors import ApiError, Unreachable, is_not_leading
 
 # The maximum length of an error body that is not a Status: proxies send whole HTML pages.
 _MAX_MESSAGE_LENGTH = 256
+
+
+logger = get_logger("opkit.cluster")
+
+# RFC 7234: code, agent and quoted text. Kubernetes uses only code 299, and a proxy may join headers with commas.
+_WARNING = re.compile(r'(?:^|,)\s*299 [^\s"]+ "((?:[^"\\]|\\.)*+)"')
+
+# Warnings can name objects, so their number has no bound.
+_MAX_REMEMBERED_WARNINGS = 1000
+_MAX_WARNING_LENGTH = 1000
 
 
 def response_error(status: int, headers: Mapping[str, str], body: bytes) -> ApiError:
@@ -58,3 +73,26 @@ def unreadable_response_error(error: Exception, request: str) -> ApiError:
     if isinstance(error, TooDeep):
         return ApiError(f"{request} succeeded, but the object is nested too deeply to decode", status=502)
     return ApiError(f"the response to {request} is not JSON", status=502)
+
+
+class ServerWarnings:
+    """
+    Log each distinct API server warning once. Thread-safe, because handlers' `kubernetes` and pykube clients share it.
+    """
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._logged: BoundedDict[str, None] = BoundedDict(_MAX_REMEMBERED_WARNINGS)
+
+    def log(self, headers: Iterable[str]) -> None:
+        """Log the new warnings among the values of a response's `Warning` headers."""
+        for header in headers:
+            for quoted in _WARNING.findall(header):
+                if self._is_new(text := re.sub(r"\\(.)", r"\1", quoted[:_MAX_WARNING_LENGTH])):
+                    logger.warning("API server warning: %s", escape_line(text))
+
+    def _is_new(self, text: str) -> bool:
+        with self._lock:
+            is_new = text not in self._logged
+            self._logged.renew(text, None)
+            return is_new

@@ -8,7 +8,7 @@ from collections.abc import AsyncGenerator, Callable, Mapping
 from typing import Any, Protocol
 
 from opkit._apiserver.cluster import Execute
-from opkit._apiserver.http import queries, views
+from opkit._apiserver.http import urls, views
 from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.storage.watchers import Selection
 from opkit._apiserver.store import ClusterStore
@@ -21,7 +21,7 @@ from opkit._runtime.observers.observer import Write
 from opkit.errors import ApiError, Unreachable
 from opkit.testing._http.messages import Request, Response, respond
 from opkit.testing._http.timeouts import response_timeout
-from opkit.testing._request_attributes import Attributes
+from opkit.testing._usage import Attributes
 
 
 class Connection(Protocol):
@@ -171,7 +171,7 @@ async def _watch(connection: Connection, request: Request, sent: ApiRequest, dea
     """Open a watch, and start the task that adds its events to the response."""
     store, resource = connection.store, sent.resource
     endpoint = store.endpoint(resource.group, resource.version, resource.plural)
-    query = queries.parse_list(request.as_aiohttp(), sent.namespace, store.shards)
+    query = urls.parse_list(request.as_aiohttp(), sent.namespace, store.shards)
     response, version = Response(200), query.version or store.version
     if query.initial_events:
         view = views.FullView(endpoint)

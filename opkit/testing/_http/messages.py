@@ -13,13 +13,12 @@ from aiohttp import web
 from multidict import CIMultiDict, MultiDict
 
 from opkit._apiserver import errors
-from opkit._apiserver.http import queries, routes
+from opkit._apiserver.http import urls
 from opkit._apiserver.http.server import ApiServer
 from opkit._apiserver.store import ClusterStore
 from opkit._apiserver.wakeup import Wakeup
 from opkit.errors import ApiError
-from opkit.testing._request_attributes import HTTP_VERBS, of_url
-from opkit.testing._usage import REQUESTS
+from opkit.testing._usage import HTTP_VERBS, REQUESTS, of_url
 
 _TOKEN = "simulated"
 
@@ -46,7 +45,7 @@ class Request:
         self.body = body.encode() if isinstance(body, str) else body or b""
         self.content_length = len(self.body)
         self.is_apply = "apply-patch" in self.headers.get("Content-Type", "")
-        self._is_watch = queries.parse_boolean(self.query.get("watch"))
+        self._is_watch = urls.parse_boolean(self.query.get("watch"))
         self.attributes = of_url(
             self.method, self.segments, self.query.get("fieldSelector"), is_watch=self._is_watch, is_apply=self.is_apply
         )
@@ -73,14 +72,14 @@ class Request:
             except yaml.YAMLError:
                 return None
 
-    def route(self, store: ClusterStore) -> routes.Route | None:
+    def route(self, store: ClusterStore) -> urls.Route | None:
         """Return the resource that the path names, or `None` for discovery and unknown paths."""
         try:
-            return routes.resolve(store, self.segments) if self.segments else None
-        except routes.NoSuchPath, ApiError:
+            return urls.resolve(store, self.segments) if self.segments else None
+        except urls.NoSuchPath, ApiError:
             return None
 
-    def verb(self, route: routes.Route) -> str:
+    def verb(self, route: urls.Route) -> str:
         """Return the API verb, as RBAC names it."""
         if route.name is not None:
             return HTTP_VERBS.get(self.method, "get")

@@ -17,7 +17,7 @@ from opkit._apiserver.store import ClusterStore
 from opkit._core.timing.clock import time_of_day
 from opkit.testing._callers import caller
 from opkit.testing._developer import KUBECONFIG
-from opkit.testing._request_attributes import Attributes
+from opkit.testing._usage import Attributes
 from opkit.testing._virtual_time import VirtualLoop
 lazy from opkit.testing._http import client, messages
 lazy from opkit.testing._http.client import Connection

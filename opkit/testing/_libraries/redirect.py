@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 from opkit._registry.loader.import_hook import patching_modules
 from opkit.testing._developer import KUBECONFIG, current_kubeconfig
 from opkit.testing._libraries.destination import SERVER, Destination, Process, delivering, no_connections
-from opkit.testing._request_attributes import Attributes
+from opkit.testing._usage import Attributes
 lazy from opkit.testing._libraries import asynchronous, kr8s_client
 lazy from opkit.testing._libraries.blocking import pykube_send, redirected
 

@@ -15,8 +15,7 @@ from opkit._generate.rbac.usage import UnusableUsage, Usage
 from opkit._registry.plan.plan import Plan
 from opkit._runtime.handlers.run import current_run
 from opkit.testing._crds import crds_of
-from opkit.testing._request_attributes import Attributes
-from opkit.testing._usage import REQUESTS
+from opkit.testing._usage import REQUESTS, Attributes
 
 # Kubernetes binds every authenticated user to the ClusterRole system:basic-user.
 _BASIC_USER = (

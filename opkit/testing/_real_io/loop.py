@@ -20,9 +20,8 @@ from collections.abc import Callable, Coroutine, Iterator, Mapping
 from time import perf_counter
 from typing import Any
 
-from opkit.testing._callers import calling_line, current_handler, waiting_frame
+from opkit.testing._callers import calling_line, current_handler, is_debugging, waiting_frame
 from opkit.testing._collectors import current_process
-from opkit.testing._debugger import is_debugging
 from opkit.testing._jobs import Job, Workers, call_into, in_handler_thread
 from opkit.testing._real_io.futures import (
     Kind,

@@ -1,9 +1,12 @@
-"""Format the findings of `check_schema`, grouped by cause."""
+"""Turn problems into findings, with the schema rules that would prevent them, and format them, grouped by cause."""
 
+import re
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
+from opkit.testing._cluster_state import MISSING
 from opkit.testing._schema_check.results import Problem
+from opkit.testing._schema_check.variants import Variant
 
 CHECKS = {
     "crash": "A handler crashes",
@@ -79,3 +82,23 @@ def _lines(label: str, group: Sequence[Finding]) -> Iterator[str]:
             rules.setdefault(finding.rule.partition(":")[0], finding.rule)
     for rule in list(rules.values())[:3]:
         yield f"Fix the handler, or in the schema, {rule}"
+
+
+def finding_of(variant: Variant, step: str, problem: Problem) -> Finding:
+    """Return a problem as a finding or a note, with the schema rule that would prevent it."""
+    if problem.check == "leftover":
+        return Finding(problem, str(variant), step)
+    if step in ("on creation", "on deletion"):
+        is_note = not re.search(variant.counted_errors, problem.text)
+        return Finding(problem, str(variant), step, variant.rule.replace("{field}", variant.field), is_note)
+    if problem.check == "crash" or len(variant.path) == 1:
+        return Finding(problem, str(variant), step)
+    field = variant.field.partition("[")[0]
+    if "can not be less than" in problem.text:
+        rule = f"let {field} only grow, as the rule `self >= oldSelf` does for a number"
+    elif MISSING in (variant.value, variant.old_value) and field == variant.field:
+        parent, _, key = field.rpartition(".")
+        rule = f"give {parent} the rule `has(self.{key}) == has(oldSelf.{key})`"
+    else:
+        rule = f"make {field} immutable with the rule `self == oldSelf`"
+    return Finding(problem, str(variant), step, rule)

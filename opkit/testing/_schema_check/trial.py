@@ -10,15 +10,16 @@ from opkit._apiserver.storage.records import Record
 from opkit._core.api import conditions
 from opkit._core.api.body import Raw
 from opkit._core.api.patches import merged
+from opkit._core.reconcile.triggers import Trigger
 from opkit.errors import ApiError
 from opkit.testing._cluster_state import ACTIVITY_KINDS, Key, State
+from opkit.testing._convergence import time_for_intervals
 from opkit.testing._harness import Harness
-from opkit.testing._intervals import time_for_intervals
+from opkit.testing._process import RESYNCS
 from opkit.testing._references import Handle
 from opkit.testing._schema_check.progress import Progress
 from opkit.testing._schema_check.results import Result, judge
 from opkit.testing._schema_check.schedule import Schedule, Tick, owners_of
-from opkit.testing._schema_check.ticks import next_timer, uids_of, watch_ticks
 from opkit.testing._statuses import READY
 
 Wait = Callable[[float, bool], bool]
@@ -39,6 +40,17 @@ _TICKS_PER_CHANGE = 3
 _LEARNING_TICKS = 5 * _TICKS_PER_CHANGE
 _LEARNING_TIME = 5 * TIMEOUT
 _MAX_TICKS = 60
+
+
+# Every operator has resyncs, by default after ten hours. Only more frequent ones can drive a schedule.
+_MAX_RESYNC = 3 * 3600.0
+_MAX_REQUEUE = 400 * 86400.0
+
+# Watches time out while the clock jumps. This lets them reconnect before a requeue is due.
+_RECONNECT_TIME = 120.0
+
+# A poll does not tell when the next run is due, so the clock jumps by growing steps, 45 days in all.
+_JUMPS = tuple(60.0 * 2**exponent for exponent in range(16))
 
 
 class Timing(NamedTuple):
@@ -96,7 +108,7 @@ class Trial:
         handle = Handle(endpoint.resource(), *place, record.uid if record else "")
         if record:
             self.delete(handle)
-        self._siblings = {key for key in uids_of(op) if key.kind == self._example["kind"]}
+        self._siblings = {key for key in _uids_of(op) if key.kind == self._example["kind"]}
         self._known_failures = {call.uid for call in op.calls() if call.error is not None}
         return self._result(handle, len(op.calls()))
 
@@ -175,7 +187,7 @@ class Trial:
         """Wait until each scheduled change has recurred a few times, and return the ticks."""
         ticks: list[Tick] = []
         if self._schedule and any(
-            key.kind == self._example["kind"] for key in uids_of(self._op).keys() - self._siblings
+            key.kind == self._example["kind"] for key in _uids_of(self._op).keys() - self._siblings
         ):
             for tick in itertools.islice(self._ticks(), _MAX_TICKS):
                 ticks.append(tick)
@@ -197,7 +209,7 @@ class Trial:
             return {key: fields for key, fields in self._own_state().items() if key.kind != self._example["kind"]}
 
         polls = _THOROUGH_POLLS if self._is_thorough and self._schedule.is_exact else _QUICK_POLLS
-        return watch_ticks(self._op, step, read_children, polls)
+        return _watch_ticks(self._op, step, read_children, polls)
 
     def _rewrites_secrets(self, handle: Handle) -> bool:
         """Return whether any reconcile changes a Secret. With a requeue, that bug would look like a rotation."""
@@ -272,7 +284,7 @@ class Trial:
         schedule = self._schedule
         full_state = self._own_state() if schedule else self._read_state()
         state = schedule.comparable(full_state, ticks, self._run_shapes) if schedule else full_state
-        self.has_timers |= next_timer(op) is not None
+        self.has_timers |= _next_timer(op) is not None
         return Result(
             key=Key(handle.resource.kind, handle.namespace or "", handle.name, handle.resource.group),
             state=state,
@@ -283,7 +295,7 @@ class Trial:
             may_lack_runs=not schedule.is_exact,
             has_timers=self.has_timers,
             volumes={
-                key: uid for key, uid in uids_of(op).items() if key.kind == "PersistentVolumeClaim" and key in state
+                key: uid for key, uid in _uids_of(op).items() if key.kind == "PersistentVolumeClaim" and key in state
             },
             conditions={item["type"]: (item.get("status"), item.get("reason")) for item in stored or ()},
             was_handled=any(call.uid == handle.uid for call in calls),
@@ -297,3 +309,58 @@ def _merge_patch(old: Any, new: Any) -> Any:
     if not (isinstance(old, dict) and isinstance(new, dict)):
         return new
     return {key: _merge_patch(old.get(key), new.get(key)) for key in old | new if old.get(key) != new.get(key)}
+
+
+def _next_timer(op: Harness) -> float | None:
+    """Return the seconds for which no timer calls a handler, or `None` if the operator has no timers."""
+    if any(handler.kind in ("timer", "daemon") for handler in op._plan.kopf_handlers):
+        return 0.0  # kopf does not tell
+    operator = op._processes()[0].operator
+    for ignoring, limit in ((frozenset[Trigger](), _MAX_RESYNC), (RESYNCS, _MAX_REQUEUE)):
+        due = operator.next_due(ignoring=ignoring)
+        if due is not None and due <= limit:
+            return due
+    return None
+
+
+def _watch_ticks(op: Harness, step: Callable[[], bool], read: Callable[[], State], polls: int) -> Iterator[Tick]:
+    """
+    Leave the operator alone, and yield each change of the state that `read` returns, until no more come.
+
+    `step` runs the operator until its next activity, and returns whether there was one. After `polls` steps without a
+    change, the clock jumps.
+    """
+    before = read()
+    old_uids = _uids_of(op)
+    while True:
+        for is_exact in _writes(op, step, polls):
+            after = read()
+            uids = _uids_of(op)
+            created = {key: fields for key, fields in after.items() if uids[key] != old_uids.get(key)}
+            if created or after != before:
+                yield Tick(op.now, before, after, created, is_exact)
+                before = after
+                old_uids = uids
+                break
+        else:
+            return
+
+
+def _uids_of(op: Harness) -> dict[Key, str]:
+    """Return the UID of each object in the cluster."""
+    records = op.store.all_records()
+    return {Key(kind.kind, record.namespace, record.name, kind.group): record.uid for kind, record in records}
+
+
+def _writes(op: Harness, step: Callable[[], bool], polls: int) -> Iterator[bool]:
+    """Run the operator's timers. After each step with a write, yield whether all of them have run on time."""
+    jumps = list(_JUMPS)
+    is_exact = True
+    while jumps and (due := _next_timer(op)) is not None:
+        jump = 0.0 if polls > 0 else jumps.pop(0)
+        is_exact &= jump <= due
+        version = op.store.version
+        op._processes()[0].loop.sleep_until(op.now + max(jump, due - _RECONNECT_TIME))
+        polls = polls - 1 if step() else 0
+        if op.store.version != version:
+            yield is_exact

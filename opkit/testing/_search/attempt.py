@@ -16,8 +16,7 @@ from opkit._runtime.handlers.run import current_run
 from opkit.testing._callers import caller
 from opkit.testing._cluster_state import MISSING, Difference, Key, Path, State
 from opkit.testing._failures import NotSettled
-from opkit.testing._hooks import Hooks, MethodCall
-from opkit.testing._interception import Interference, describe_request, is_plain_list
+from opkit.testing._hooks import Hooks, Interference, MethodCall, describe_request, is_plain_list
 from opkit.testing._process import Process
 from opkit.testing._recorder import describe_call
 from opkit.testing._references import endpoint_of

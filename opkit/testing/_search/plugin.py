@@ -8,15 +8,19 @@ pytest-rerunfailures does.
 import ast
 import contextlib
 import dataclasses
+import faulthandler
 import functools
 import inspect
 import re
+import signal
+import threading
 import zlib
-from collections.abc import Collection, Generator, Iterator, Sized
-from types import ModuleType, SimpleNamespace
+from collections.abc import Callable, Collection, Generator, Iterator, Sized
+from types import FrameType, ModuleType, SimpleNamespace
 from typing import Any
 
 import pytest
+from _pytest.faulthandler import fault_handler_stderr_fd_key
 from _pytest.runner import runtestprotocol
 
 from opkit._crd.type_caches import clear_type_caches
@@ -28,7 +32,6 @@ from opkit.testing._harness import Harness
 from opkit.testing._search import assertions, summary
 from opkit.testing._search.run import Run
 from opkit.testing._search.search import OUTLIVING, NotSearched, Search
-from opkit.testing._search.timeouts import Timeouts
 from opkit.testing._search.views import observing_output
 
 DEFAULT_LIMIT = 1000
@@ -37,6 +40,9 @@ _HAS_RUN = pytest.StashKey[bool]()
 _NO_FIXTURE = "neither it nor its fixtures take event_injector as an argument"
 
 _PATH = re.compile(r"[^.*\[][^*\[]*")
+
+
+_SETTINGS = pytest.StashKey[Any]()
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -87,7 +93,7 @@ class FaultSearchPlugin:
         self._sections: list[tuple[str, str]] = []
         """The captured output of the last run."""
         self._is_rerun = self._is_finishing = False
-        self._timeouts = Timeouts(self._interrupt)
+        self._timeouts = _Timeouts(self._interrupt)
         config.pluginmanager.register(self._timeouts)
         if (replay := config.getoption("--opkit-replay")) is not None:
             wanted, _, self._only = replay.partition(":")
@@ -277,3 +283,53 @@ def _names_used_by(item: pytest.Function) -> Iterator[str]:
 def _replay_options(item: pytest.Item, attempt: str) -> str:
     seed = getattr(getattr(item, "callspec", None), "params", {}).get("_opkit_seed")
     return f"--opkit-replay={_test_id(item)}:{attempt}" + ("" if seed is None else f" --opkit-seed={seed}")
+
+
+class _Timeouts:
+    """Restart a test's timers, and report the error of a signal that the operator may take for a handler's failure."""
+
+    def __init__(self, on_error: Callable[[BaseException], None]) -> None:
+        self._on_error = on_error
+
+    @pytest.hookimpl(wrapper=True, optionalhook=True)
+    def pytest_timeout_set_timer(self, item: pytest.Item, settings: Any) -> Generator[None, Any, Any]:
+        if not settings.func_only:  # otherwise each run sets its own timer
+            item.stash[_SETTINGS] = settings
+        result = yield
+        if settings.method == "signal":
+            self._watch(signal.SIGALRM)
+        return result
+
+    @contextlib.contextmanager
+    def restarted(self, item: pytest.Item) -> Iterator[None]:
+        """Restart the timers for a block, and report Ctrl-C in it too."""
+        config = item.config
+        if _SETTINGS in item.stash:
+            config.hook.pytest_timeout_cancel_timer(item=item)
+            config.hook.pytest_timeout_set_timer(item=item, settings=item.stash[_SETTINGS])
+        if fault_handler_stderr_fd_key in config.stash and (
+            seconds := float(config.getini("faulthandler_timeout") or 0)
+        ):
+            exits = pytest.version_tuple >= (9,) and config.getini("faulthandler_exit_on_timeout")
+            faulthandler.dump_traceback_later(seconds, file=config.stash[fault_handler_stderr_fd_key], exit=exits)
+        before = self._watch(signal.SIGINT)
+        try:
+            yield
+        finally:
+            if before is not None:
+                signal.signal(signal.SIGINT, before)
+
+    def _watch(self, number: int) -> Any:
+        """Report the errors of a signal's handler. Return that handler, if there is one."""
+        handler = signal.getsignal(number)
+        if not callable(handler) or threading.current_thread() is not threading.main_thread():
+            return None
+
+        def handle(number: int, frame: FrameType | None) -> None:
+            try:
+                handler(number, frame)
+            except BaseException as error:
+                self._on_error(error)
+                raise
+
+        return signal.signal(number, handle)

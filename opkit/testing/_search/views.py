@@ -9,21 +9,26 @@ import collections
 import contextlib
 import copy
 import dataclasses
+import datetime
 import itertools
+import json
 import operator
 import re
 import sys
 import textwrap
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from types import FrameType, ModuleType
 from typing import Any
 from unittest import mock
+from unittest.mock import NonCallableMock
 
 import pytest
+from _pytest._io.saferepr import saferepr
 
+from opkit._crd.library_objects import is_library_object, library_json
+from opkit._crd.objects import Object
 from opkit.testing._callers import is_user_code
 from opkit.testing._fakes import Member, Path, members_of, reachable
-from opkit.testing._search.calls import FakeCall, fields_of, without_repeats
 from opkit.testing._search.tracer import Tracer, View
 
 Stack = tuple[tuple[str, int], ...]
@@ -32,6 +37,11 @@ Step = tuple[int, int, int]
 
 # The fields that the API conventions reserve for counting writes and for their times.
 _BOOKKEEPING = re.compile(r"\.metadata\.(generation|resourceVersion)|.*\w(Timestamp|TransitionTime)")
+
+
+_ADDRESS = re.compile(r" at 0x[0-9a-f]+| id='\d+'")
+_MAX_FIELDS = 2000
+_MAX_DEPTH = 20
 
 
 def frames_of_test() -> list[FrameType]:
@@ -56,7 +66,7 @@ class _Log:
     before: list[Any]
     shown: list[Any]
     round: object
-    calls: list[FakeCall] = dataclasses.field(default_factory=list)
+    calls: list[_FakeCall] = dataclasses.field(default_factory=list)
 
 
 class RecordingView(View):
@@ -64,7 +74,7 @@ class RecordingView(View):
 
     def __init__(self) -> None:
         self.values: dict[object, list[Any]] = collections.defaultdict(list)
-        self.calls: dict[Step, dict[Path, list[FakeCall]]] = {}
+        self.calls: dict[Step, dict[Path, list[_FakeCall]]] = {}
         self._initial: dict[Path, tuple[Member, object]] = {}
         self._logs: dict[Path, _Log] = {}
         self._expected: set[Path] = set()
@@ -95,7 +105,7 @@ class RecordingView(View):
             log = self._logs.get(member.path)
             if log is None or log.round != position[:2] or not _is_same(items[: len(log.shown)], log.shown):
                 log = self._logs[member.path] = _Log([], [], position[:2])
-            log.calls += [FakeCall(item, position[2], runs, fields_of(item)) for item in items[len(log.shown) :]]
+            log.calls += [_FakeCall(item, position[2], runs, _fields_of(item)) for item in items[len(log.shown) :]]
             self.calls[position] |= {member.path: list(log.calls)} if log.calls else {}
             log.shown = self._show(member, log, items, position)
 
@@ -136,7 +146,7 @@ class BaselineView(RecordingView):
         self._repeating: dict[str, None] = {}
         """The names of the plain lists that have had repeats."""
         self._baseline = usual
-        self._history: dict[object, tuple[Member, set[FakeCall]]] = {}
+        self._history: dict[object, tuple[Member, set[_FakeCall]]] = {}
         self.differences: dict[str, str] = {}
         """A lost or different call of each list that has one."""
         # An operator that misses a state for which it would have made calls needs other calls afterwards.
@@ -173,7 +183,7 @@ class BaselineView(RecordingView):
         if not wanted and not log.calls:
             return items
         usual = list(dict.fromkeys(itertools.chain(*recorded.values())))
-        matched, added = without_repeats(log.calls, wanted, self._earlier_calls(member, log), usual)
+        matched, added = _without_repeats(log.calls, wanted, self._earlier_calls(member, log), usual)
         if len(matched) < len(wanted) and self._missed is not None and position[:2] >= self._missed:
             self._incomparable.add(member.path)
         if member.path in self._incomparable:
@@ -189,7 +199,7 @@ class BaselineView(RecordingView):
         member.replace(shown)
         return shown
 
-    def _earlier_calls(self, member: Member, log: _Log) -> set[FakeCall]:
+    def _earlier_calls(self, member: Member, log: _Log) -> set[_FakeCall]:
         # A mock gets new lists when it is reset, so its owner identifies it. The member keeps that ID in use.
         key = (id(member.owner), member.path[-1]) if member.path[2:] else id(member.value)
         _, history = self._history.setdefault(key, (member, set()))
@@ -197,7 +207,7 @@ class BaselineView(RecordingView):
         return history - set(log.calls)
 
 
-def _difference(added: list[FakeCall], wanted: list[FakeCall]) -> str:
+def _difference(added: list[_FakeCall], wanted: list[_FakeCall]) -> str:
     if not added:
         return "lacks a call of the run without faults"
     known = {field for call in wanted for field in call.fields.items()}
@@ -245,3 +255,115 @@ def observing_output(observe: Callable[[str, Any], Any]) -> Iterator[None]:
         for kind, name in sources:
             stack.enter_context(mock.patch.object(kind, name, observed(name, vars(kind)[name])))
         yield
+
+
+@dataclasses.dataclass(slots=True, eq=False)
+class _FakeCall:
+    """Hold an item that a fake has recorded in a step of the test."""
+
+    item: Any
+    step: int
+    runs: set[tuple[str, str]]
+    """The UIDs and handlers of that step, any of which may have made this call."""
+    fields: dict[Path, str]
+    random: set[Path] = dataclasses.field(default_factory=set)
+    timed: set[Path] = dataclasses.field(default_factory=set)
+    """The fields that differ if the test starts at another time, including the random ones."""
+
+    def differences(self, other: _FakeCall) -> set[Path]:
+        return {path for path, _ in self.fields.items() ^ other.fields.items()}
+
+    def resembles(self, usual: _FakeCall) -> bool:
+        return self.differences(usual) <= usual.random | usual.timed
+
+    def identity(self, usual: Sequence[_FakeCall]) -> object:
+        """Return what a repeat of this call has in common with it: all but times and random headers."""
+        model = next((call for call in usual if self.resembles(call)), self)
+        headers = {path for path in model.random if path[-2:-1] == ("headers",) and "idempot" not in str(path).lower()}
+        ignored = (model.timed - model.random) | headers
+        return frozenset(field for field in self.fields.items() if field[0] not in ignored)
+
+
+def _fields_of(item: object) -> dict[Path, str]:
+    """Return the values in a recorded call, in a form that can be compared between runs."""
+    return dict(itertools.islice(_leaves(item, (), ()), _MAX_FIELDS))
+
+
+def _leaves(original: Any, path: Path, parents: tuple[int, ...]) -> Iterator[tuple[Path, str]]:
+    value = original
+    members = {}
+    is_code = (callable(value) or isinstance(value, NonCallableMock)) and not isinstance(value, tuple)
+    if not is_code and id(value) not in parents and len(parents) < _MAX_DEPTH:
+        with contextlib.suppress(Exception):  # the attributes of an argument may raise anything
+            value = _plain(original)
+        members = dict(members_of(value))
+    # The operator's own writes change a stored object's metadata and status between two runs.
+    if _is_stored(members):
+        members = {name: members.get(name) for name in ("namespace", "name", "uid")}
+    elif _is_stored(members_of(members.get("metadata"))):
+        members.pop("status", None)
+    for name, member in members.items():
+        yield from _leaves(member, (*path, name), (*parents, id(original)))
+    if not members:
+        yield path, "" if isinstance(value, datetime.datetime) else _ADDRESS.sub("", saferepr(value, maxsize=None))
+
+
+def _is_stored(metadata: Mapping[Any, Any]) -> bool:
+    return bool(metadata.get("resourceVersion") or metadata.get("resource_version"))
+
+
+def _plain(value: Any) -> Any:
+    """Return a typed object, JSON or an HTTP request as plain data. A recorded response is left out."""
+    if isinstance(value, tuple):
+        value = value[0] if getattr(type(value), "_fields", ())[:1] == ("request",) else list(value)
+    if isinstance(value, Mapping | Object):
+        items = (value.body if isinstance(value, Object) else value).items()
+        return {key: dict(item) if isinstance(item, Mapping) else item for key, item in items}
+    if is_library_object(value):
+        return library_json(value)
+    if isinstance(value, str | bytes) and value[:1] in ("{", b"{"):
+        with contextlib.suppress(ValueError):
+            return json.loads(value)
+    if hasattr(value, "method") and hasattr(value, "url"):
+        headers = {name.lower(): text for name, text in getattr(value, "headers", {}).items()}
+        body = getattr(value, "body", None) or getattr(value, "_content", None)
+        if isinstance(body, bytes) and (boundary := headers.get("content-type", "").partition("boundary=")[2]):
+            body = body.replace(boundary.encode(), b"")
+        return {"method": value.method, "url": str(value.url), "headers": headers, "body": body}
+    return value
+
+
+def _without_repeats(
+    found: Sequence[_FakeCall], wanted: Sequence[_FakeCall], earlier: Collection[_FakeCall], usual: Sequence[_FakeCall]
+) -> tuple[list[_FakeCall], list[_FakeCall]]:
+    """
+    Return an attempt's calls that are `wanted`, in that order and number, and the different ones that it has added.
+
+    A repeat of an `earlier` call of the attempt is left out too. `usual` are all calls of the run without faults.
+    """
+    groups = collections.defaultdict(list)
+    for call in found:
+        groups[call.identity(usual)].append(call)
+    identities = [call.identity(usual) for call in wanted]
+    partners = {identity: groups.pop(identity) for identity in identities if identity in groups}
+    matched = []
+    for index, (model, identity) in enumerate(zip(wanted, identities, strict=True)):
+        if identity not in partners:  # the attempt has other random values
+            similar = next((key for key, group in groups.items() if group[0].resembles(model)), None)
+            partners[identity] = groups.pop(similar, [])
+        group = partners[identity]
+        if (number := identities[:index].count(identity)) < len(group):
+            matched.append(group[number])
+        elif sum(call.step >= model.step for call in group) >= len({uid for uid, _ in model.runs} or {None}):
+            matched.append(group[-1])  # the run without faults has more repeats than the attempt
+    if _is_reordered(found, wanted, [partners[identity] for identity in dict.fromkeys(identities)]):
+        matched.sort(key=found.index)
+    known = {call.identity(usual) for call in earlier}
+    return matched, [group[0] for identity, group in groups.items() if identity not in known]
+
+
+def _is_reordered(found: Sequence[_FakeCall], wanted: Sequence[_FakeCall], groups: Sequence[list[_FakeCall]]) -> bool:
+    """Return whether one handler has begun its calls in another order. `groups` has the repeats of each wanted call."""
+    # A fault may change the order of objects and handlers, but not the order within one handler.
+    firsts = [found.index(group[0]) for group in groups if group]
+    return firsts != sorted(firsts) and len({run for model in wanted for run in model.runs}) == 1

@@ -4,7 +4,7 @@ import subprocess
 
 import pytest
 
-from opkit._apiserver.http import transports
+from opkit._apiserver.http import watches
 from tests.support.client import eventually
 
 from . import programs
@@ -19,13 +19,13 @@ def clients():
 
 
 def test_fabric8_websocket_watch_sees_each_write_once(clients, environment, monkeypatch):
-    opened, real = [], transports.WebSocketTransport.open
+    opened, real = [], watches.WebSocketTransport.open
 
     async def open(self, request):
         opened.append(request.path)
         await real(self, request)
 
-    monkeypatch.setattr(transports.WebSocketTransport, "open", open)
+    monkeypatch.setattr(watches.WebSocketTransport, "open", open)
     done = subprocess.run([*clients, "client"], env=environment, capture_output=True, text=True, timeout=120)
     assert done.returncode == 0, done.stdout + done.stderr
     assert opened

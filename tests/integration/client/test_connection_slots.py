@@ -7,7 +7,7 @@ import kopf
 import pytest
 
 from opkit._client.remote import RemoteCluster
-from opkit._client.transport.connection_slots import MAX_CONNECTING
+from opkit._client.transport.http import MAX_CONNECTING
 from opkit._core.api.protocol import WatchScope
 from opkit._core.api.resource import CRDS
 from opkit.errors import Unreachable

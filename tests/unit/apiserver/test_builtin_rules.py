@@ -5,7 +5,7 @@ import zoneinfo
 
 import pytest
 
-from opkit._apiserver.builtins import schedules
+from opkit._apiserver.builtins import formats
 from opkit._apiserver.store import ClusterStore
 from opkit._apiserver.writes.options import Options
 from opkit.errors import ApiError
@@ -238,9 +238,9 @@ def time_zone_folder(tmp_path, monkeypatch):
     """Replace the machine's time zone database with an empty folder."""
     monkeypatch.setattr(zoneinfo, "TZPATH", (str(tmp_path),))
     monkeypatch.setattr(zoneinfo, "available_timezones", set)
-    schedules.known_zones.cache_clear()
+    formats.known_zones.cache_clear()
     yield tmp_path
-    schedules.known_zones.cache_clear()
+    formats.known_zones.cache_clear()
 
 
 def test_without_a_database_only_the_syntax_of_a_time_zone_is_checked(store, time_zone_folder):

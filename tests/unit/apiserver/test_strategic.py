@@ -2,7 +2,7 @@
 
 import pytest
 
-from opkit._apiserver.merging.strategic import apply_strategic_patch
+from opkit._apiserver.merging.patches import apply_strategic_patch
 from opkit._kubemodel.field_rules import type_rules
 from opkit.errors import ApiError
 

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from opkit._client.managed_fields import decode_items
+from opkit._client.listing import decode_without_managed_fields
 
 # An entry as the API server writes it for a list of ports and a set of strings.
 ENTRY = {
@@ -52,17 +52,17 @@ OBJECTS = [
 
 @pytest.mark.parametrize("raw", OBJECTS)
 def test_an_object_keeps_all_but_the_managed_fields(raw):
-    assert without(decode_items(text([raw]))[0]) == without(raw)
+    assert without(decode_without_managed_fields(text([raw]))[0]) == without(raw)
 
 
 def test_managed_fields_are_removed_before_decoding():
     """Decoding and then discarding them would take half of the time."""
-    assert "managedFields" not in decode_items(text([OBJECTS[1], OBJECTS[1]]))[1]["metadata"]
+    assert "managedFields" not in decode_without_managed_fields(text([OBJECTS[1], OBJECTS[1]]))[1]["metadata"]
 
 
 def test_a_list_shows_all_but_the_managed_fields():
     for others in (OBJECTS, OBJECTS[:3], OBJECTS[1:2]):
-        assert list(map(without, decode_items(text(others)))) == list(map(without, others))
+        assert list(map(without, decode_without_managed_fields(text(others)))) == list(map(without, others))
 
 
 @pytest.mark.parametrize(
@@ -70,12 +70,12 @@ def test_a_list_shows_all_but_the_managed_fields():
 )
 def test_invalid_json_is_rejected(line):
     with pytest.raises(ValueError):
-        decode_items(line)
+        decode_without_managed_fields(line)
 
 
 @pytest.mark.parametrize("value", [[], {}, 0, [1], {"type": "ERROR", "object": None}, {"managedFields": []}])
 def test_other_json_values_are_returned_unchanged(value):
-    assert decode_items(text(value)) == value
+    assert decode_without_managed_fields(text(value)) == value
 
 
 JSON = st.recursive(
@@ -93,4 +93,4 @@ def test_arbitrary_managed_fields_never_corrupt_other_fields(parts, is_first):
     bodies = [webapp(*fields, spec=other) for fields, other in parts]
     if is_first:
         bodies = [{"spec": raw.pop("spec"), **raw} for raw in bodies]
-    assert list(map(without, decode_items(text(bodies)))) == list(map(without, bodies))
+    assert list(map(without, decode_without_managed_fields(text(bodies)))) == list(map(without, bodies))
