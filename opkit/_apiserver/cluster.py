@@ -241,9 +241,7 @@ class SimulatedCluster(ClusterApi):
         return await transport.run(self.store.webhooks, read)
 
     def _events(self, endpoint: Endpoint, changes: Sequence[tuple[str, Record]]) -> Batch:
-        """
-        Convert stored changes to watch events. If a test fixture renamed the kind during the watch, use the new name.
-        """
+        """Convert stored changes to watch events, with the kind's new name if a test fixture has renamed it."""
         endpoint.prefetch(record for _, record in changes)
         current = self.store.kind_at((endpoint.kind.group, endpoint.kind.plural)) or endpoint.kind
         return [(type, {**endpoint.decode(record), "kind": current.kind}) for type, record in changes]

@@ -13,8 +13,6 @@ from opkit.errors import ApiError
 
 
 class Named(Protocol):
-    """Provide the names of a kind for error messages."""
-
     @property
     def group(self) -> str: ...
 
@@ -34,8 +32,6 @@ class _Version(Protocol):
 
 
 class Versioned(Protocol):
-    """Provide the kind and API version of a request, for use in error messages."""
-
     @property
     def kind(self) -> Named: ...
 
@@ -45,8 +41,6 @@ class Versioned(Protocol):
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Cause:
-    """Describe one validation error of one field."""
-
     reason: str
     field: str
     message: str
@@ -202,7 +196,6 @@ def conflict(kind: Named, name: str, message: str = "") -> ApiError:
 
 
 def apply_conflict(causes: list[Cause]) -> ApiError:
-    """Return the 409 for a server-side apply of fields that other managers own."""
     if len(causes) == 1:
         text = f"1 conflict: {causes[0].message}: {causes[0].field}"
     else:
@@ -262,9 +255,7 @@ def unsupported_media(message: str) -> ApiError:
 
 
 def invalid(kind: Named, name: str, causes: Iterable[Cause]) -> ApiError:
-    """
-    Return the 422 Invalid error for these validation errors. Unlike in other errors, `details.kind` is not the plural.
-    """
+    """Return the 422 for these validation errors. Unlike in other errors, `details.kind` is not the plural."""
     causes = list(causes)
     details = _details(kind.group, kind.kind, name) | {"causes": [cause.as_json() for cause in causes]}
     parts = [f"{cause.field}: {cause.message}" for cause in causes]
@@ -280,7 +271,6 @@ def invalid_patch(problem: str = "") -> ApiError:
 
 
 def status_of(error: ApiError) -> Raw:
-    """Return the Kubernetes Status object for an error."""
     body: Raw = {
         "kind": "Status",
         "apiVersion": "v1",

@@ -204,7 +204,6 @@ class FaultPlan:
         return is_scheduled or any(stream.is_held or stream.is_silent for stream in self.streams(resource))
 
     def will_fail(self, verb: str, resource: str) -> bool:
-        """Return whether an error or a lost response is scheduled for such a request."""
         faults = (rule.fault for rule in self._rules if rule.matches(verb, resource, None))
         return any(fault.error is not None or fault.reply_lost for fault in faults)
 

@@ -62,7 +62,6 @@ def find(document: Any, path: str, *, nulls: bool = False) -> list[Any]:
 
 
 def is_valid(path: str) -> bool:
-    """Return whether a string is valid in the JSONPath dialect of Kubernetes."""
     try:
         _parse(path)
     except ValueError:
@@ -147,9 +146,7 @@ class _FloatLiteral(float):
 
 
 def _type(value: Any) -> type:
-    """
-    Return the type that a value has in Go's JSONPath comparisons, where a stored float such as 80.0 is an integer.
-    """
+    """Return a value's type in Go's JSONPath comparisons, where a stored float such as 80.0 is an integer."""
     if type(value) is float and value.is_integer() and abs(value) < 2**63:
         return int
     return float if isinstance(value, float) else type(value)

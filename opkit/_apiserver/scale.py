@@ -19,7 +19,6 @@ _KEPT = ("name", "namespace", "uid", "resourceVersion", "creationTimestamp")
 
 
 def read(endpoint: Endpoint, record: Record) -> Raw:
-    """Return the Scale of an object."""
     paths = _paths(endpoint)
     body = endpoint.decode(record)
     wanted = jsonpath.find(body, paths["specReplicasPath"])

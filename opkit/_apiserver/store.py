@@ -108,7 +108,6 @@ class ClusterStore:
     # Kinds
 
     def kinds(self) -> list[Kind]:
-        """Return all served kinds."""
         return self._catalog.all()
 
     def resources(self) -> list[Resource]:
@@ -122,17 +121,11 @@ class ClusterStore:
         return self._catalog.get(key)
 
     def endpoint(self, group: str, version: str, plural: str) -> Endpoint:
-        """
-        Return the `Endpoint` (a kind in one API version) for a group, version and plural. Raises 404 if it is not
-        served.
-        """
+        """Return a kind in one API version. Raises 404 if it is not served."""
         return self._catalog.endpoint(group, version, plural)
 
     def endpoint_of(self, body: Raw) -> Endpoint:
-        """
-        Return the `Endpoint` (a kind in one API version) for a body's apiVersion and kind. Raises 404 if it is not
-        served.
-        """
+        """Return the endpoint for a body's apiVersion and kind. Raises 404 if it is not served."""
         return self._catalog.endpoint_of(body)
 
     def add_kind_alias(self, key: Key, name: str, *, rename: bool) -> None:
@@ -156,7 +149,6 @@ class ClusterStore:
         return self._context.get(endpoint, name, namespace)
 
     def records(self, endpoint: Endpoint, namespace: str | None = None) -> list[Record]:
-        """Return the stored objects of one kind, sorted by namespace and name."""
         return self._context.records(endpoint, namespace)
 
     def list(
@@ -203,9 +195,7 @@ class ClusterStore:
         return self._storage[endpoint.kind.key].watch(selection, since, notify)
 
     def shards(self, selector: str | None) -> ShardSelector | None:
-        """
-        Parse a `shardSelector` parameter, or return `None` if this server ignores it. Raises 500 for an invalid one.
-        """
+        """Parse a `shardSelector`, or return `None` if this server ignores it. Raises 500 for an invalid one."""
         if not selector or self.sharding is Sharding.OFF:
             return None
         return ShardSelector.parse(selector, is_reported=self.sharding is Sharding.ON)
@@ -251,9 +241,7 @@ class ClusterStore:
     def replace(
         self, endpoint: Endpoint, name: str, namespace: str | None, body: Raw, options: Options | None = None
     ) -> Record:
-        """
-        Replace an existing object. The body's resourceVersion is a precondition, and required for custom resources.
-        """
+        """Replace an object. The body's resourceVersion is a precondition, and required for custom resources."""
         return replace(self._context, endpoint, name, namespace, self._own(body), options or Options())
 
     def patch(
@@ -271,9 +259,7 @@ class ClusterStore:
     def apply(
         self, endpoint: Endpoint, name: str, namespace: str | None, body: Raw, options: Options
     ) -> tuple[Record, bool]:
-        """
-        Run a server-side apply, and return the stored object and whether it was created. Raises 409 on field conflicts.
-        """
+        """Return the object after a server-side apply, and whether it was created. Raises 409 on field conflicts."""
         return self._creating(
             endpoint, body, options, lambda context, own: apply(context, endpoint, name, namespace, own, options)
         )
@@ -370,9 +356,7 @@ class ClusterStore:
             self._garbage.restore(Commit(kind.key, record, body))
 
     def resume(self, version: int) -> None:
-        """
-        Finish loading a state file: set the current resourceVersion, discard the history and run garbage collection.
-        """
+        """Finish loading a state file: set the resourceVersion, discard the history and collect garbage."""
         self.version = version
         # No history was restored, so clients that watch from an earlier version have to list again.
         self.compact()

@@ -55,7 +55,6 @@ def of(
 
 
 def disabled_kinds(store: ClusterStore) -> list[Resource]:
-    """Return the kinds whose CRD serves no version."""
     return [
         Resource(kind.group, "", kind.plural, kind.kind, kind.singular, frozenset(kind.short_names))
         for kind in store.kinds()

@@ -23,9 +23,7 @@ class Wakeup:
         self.wake()
 
     async def wait(self, timeout: float | None) -> bool:
-        """
-        Wait up to `timeout` seconds and return whether `wake` was called. Raises the error passed to `fail`, if any.
-        """
+        """Wait up to `timeout` seconds, and return whether `wake` was called. Raises the error passed to `fail`."""
         if not self._is_due:
             loop = asyncio.get_running_loop()
             # Use only a future and a timer, which virtual-time loops support.

@@ -124,7 +124,6 @@ class Connection:
 
     @property
     def default_namespace(self) -> str | None:
-        """Return the default namespace of the credentials, if any."""
         return next((session.info.default_namespace for session in self._sessions.current), None)
 
     def credentials(self) -> LiveCredentials:
@@ -299,9 +298,7 @@ class Connection:
         raise error or ApiError("the API server rejected the credentials", status=401, reason="Unauthorized")
 
     def _report_ignored_proxy(self, session: Session) -> None:
-        """
-        Log a hint, at most once, that opkit ignores a proxy environment variable, if the API server never responded.
-        """
+        """Log at most once that opkit ignores a proxy variable, if the API server has never responded."""
         if self._may_need_proxy and (hint := ignored_proxy_hint(session.info, os.environ)):
             logger.warning("Can't connect to %s directly. %s", session.host, hint)
         self._may_need_proxy = False
@@ -331,7 +328,6 @@ def _encode_query(params: tuple[tuple[str, str], ...]) -> str:
 
 
 async def _read_error(response: Response) -> ApiError:
-    """Read an unsuccessful response and return it as an `ApiError`."""
     try:
         body = await response.read()
     except OSError:

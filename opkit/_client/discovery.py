@@ -124,9 +124,7 @@ def _resources(document: Mapping[str, Any], group: str, version: str, preferred:
 
 
 def _entries(document: Any, key: str) -> list[Mapping[str, Any]]:
-    """
-    Return the JSON objects in a discovery document's list `key`, skipping other items. The list may be absent or null.
-    """
+    """Return only the JSON objects in a discovery document's list `key`, which may be absent or null."""
     found = document.get(key) if isinstance(document, Mapping) else None
     return [entry for entry in found or () if isinstance(entry, Mapping)]
 
@@ -262,8 +260,6 @@ class DiscoveryClient(Watchable, Protocol):
 
 
 class Discovery:
-    """Discover and cache the resources and namespaces of one server."""
-
     def __init__(self, cluster: DiscoveryClient) -> None:
         self._cluster = cluster
         self._known: dict[str, Sequence[Resource]] = {}
@@ -291,9 +287,7 @@ class Discovery:
     # One-off lookups
 
     async def resolve(self, selector: ResourceSelector) -> Resource:
-        """
-        Return the API resource that a selector names. If none is cached, repeat API discovery before raising an error.
-        """
+        """Return the resource that a selector names. If none is cached, repeat discovery before raising an error."""
         among = None if selector.group is None or selector.group in self._stale else self._known.get(selector.group)
         if (resolved := self._resolved.get(selector)) is not None and resolved[0] is among:
             return resolved[1]
@@ -328,18 +322,14 @@ class Discovery:
         return {group for group, found in self._known.items() if isinstance(found, GroupResources) and found.failed}
 
     def mark_stale(self, group: str) -> None:
-        """
-        Mark an API group's cached resources as outdated, because the server returned 404 for one of the group's URLs.
-        """
+        """Mark an API group's cached resources as outdated, after a 404 for one of its URLs."""
         self._stale.add(group)
         if self._change_events and self._rescans.passes(_now()):
             for changed in self._change_events:
                 changed.set()
 
     async def _find(self, selector: ResourceSelector, fresh: bool) -> tuple[list[Resource], set[str]]:
-        """
-        Return the resources of every API group that a selector could match, and the groups whose discovery failed.
-        """
+        """Return the resources of the groups that a selector could match, and the groups whose discovery failed."""
         failed: set[str] = set()
         groups = await self._cluster.groups() if selector.group is None else [selector.group]
         found: list[Resource] = []
@@ -491,10 +481,7 @@ class Discovery:
         return selector.group not in self._stale and bool(selector.select(self._candidates(selector)))
 
     def _must_poll(self, selectors: Iterable[ResourceSelector]) -> bool:
-        """
-        Return whether discovery must poll, because a resource that the operator needs may appear or change without a
-        watch event for its CRD.
-        """
+        """Return whether a needed resource may appear or change without a watch event for its CRD."""
         if any(one not in self._claims for one in selectors):
             return True
         groups = self._groups_of(selectors)
@@ -503,9 +490,7 @@ class Discovery:
         return is_unwatched or not groups.isdisjoint(self._failing_groups())
 
     def _groups_of(self, selectors: Iterable[ResourceSelector]) -> set[str]:
-        """
-        Return the API groups of these resource selectors. An already resolved selector gives its resource's group.
-        """
+        """Return the API groups of these selectors. A resolved selector gives its resource's group."""
         groups = (self._claims[one].group if one in self._claims else one.group for one in selectors)
         return {group for group in groups if group is not None}
 
@@ -629,7 +614,6 @@ class Discovery:
             self._warn_once(str(selector), f"{found[0]} can't be listed and watched, so its handlers are not called.")
 
     def _is_discovery_failing(self, resource: Resource) -> bool:
-        """Return whether discovery is failing for a resource's group or version."""
         found = self._known.get(resource.group)
         return resource.group in self._failed or (
             isinstance(found, GroupResources) and resource.version in found.failed

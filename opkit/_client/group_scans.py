@@ -37,7 +37,6 @@ class GroupScans:
         """Set when a scan has ended, or the lookups have changed."""
 
     def groups(self) -> set[str]:
-        """Return the API groups of all lookups."""
         return {selector.group or "" for selector in self._lookups.selectors.values()}
 
     def answered(self) -> dict[object, ResourceSelector]:

@@ -53,10 +53,7 @@ class ListDecoder:
         self._separator = b""
 
     def feed(self, chunk: bytes) -> Sequence[Raw]:
-        """
-        Add a chunk of the response body, and return the list items that are now complete, once enough bytes are
-        buffered.
-        """
+        """Add a chunk of the body, and return the items that are now complete, once enough bytes are buffered."""
         self._pieces.append(chunk)
         self._size += len(chunk)
         if self._size < self._min_size:
@@ -79,9 +76,7 @@ class ListDecoder:
         return _decode_with_stubs(decode, b"".join((self._head, *self._pieces)), depth=2)
 
     def _begin(self, text: bytes) -> bytes:
-        """
-        Save the JSON that precedes the `items` array, work out which bytes separate two items, and return the rest.
-        """
+        """Save the JSON before the `items` array, find the bytes that separate two items, and return the rest."""
         before, items, rest = text.partition(_ITEMS)
         beginning = _ITEM_PREFIX.match(rest)
         if beginning is None or not _is_valid_json(before + items + b"]}"):

@@ -36,8 +36,6 @@ _IMPLIED_VERBS = {"watch": ("list", "watch")}
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class _Permission:
-    """Describe one RBAC permission."""
-
     verbs: Sequence[str]
     group: str
     resource: str

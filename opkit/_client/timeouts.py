@@ -14,8 +14,6 @@ DISCOVERY_TIMEOUT = 15.0
 
 
 class Timeouts(NamedTuple):
-    """Hold the timeouts that an operator's settings give its requests."""
-
     request: float | None = REQUEST_TIMEOUT
     connect: float = CONNECT_TIMEOUT
 

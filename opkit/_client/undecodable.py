@@ -44,17 +44,13 @@ def with_stubs(text: bytes, depth: int) -> bytes:
 
 
 def reason_of(raw: Raw) -> str | None:
-    """
-    Return why an object could not be decoded, if `raw` is the metadata-only stub that replaced it, or else `None`.
-    """
+    """Return why an object could not be decoded, if `raw` is the stub that replaced it."""
     meta = raw.get("metadata") if isinstance(raw, dict) else None
     return meta.get(UNDECODABLE) if isinstance(meta, dict) else None
 
 
 def container_spans(text: bytes, depth: int) -> Iterator[tuple[int, int]]:
-    """
-    Yield the start and end offsets of each complete JSON object or array nested inside `depth` levels of brackets.
-    """
+    """Yield the start and end of each complete JSON object or array inside `depth` levels of brackets."""
     level = start = 0
     for token in _TOKEN.finditer(text):
         if (character := text[token.start()]) in b"{[":

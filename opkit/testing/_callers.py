@@ -45,7 +45,6 @@ def calling_line() -> str:
 
 
 def user_line(frames: Iterable[FrameType]) -> str:
-    """Return the first frame of user code as `function (file:line)`, or ""."""
     for frame in frames:
         if is_user_code(frame.f_code.co_filename):
             return f"{frame.f_code.co_name} ({location(frame.f_code.co_filename, frame.f_lineno)})"
@@ -53,7 +52,6 @@ def user_line(frames: Iterable[FrameType]) -> str:
 
 
 def module_of(frame: FrameType) -> str:
-    """Return the name of the module whose code a frame executes."""
     return str(frame.f_globals.get("__name__", ""))
 
 
@@ -82,7 +80,6 @@ def is_user_code(file: str) -> bool:
 
 
 def is_debugger(frame: FrameType) -> bool:
-    """Return whether a frame belongs to a debugger."""
     return f"{module_of(frame)}.".startswith(_DEBUGGER_MODULES)
 
 

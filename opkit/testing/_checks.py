@@ -85,9 +85,7 @@ def _describe_write(write: Write) -> str:
 
 
 def _versions(store: ClusterStore) -> dict[str, int]:
-    """
-    Return each object's resource version by UID. Events get 0, so that updates of their counts are not seen as changes.
-    """
+    """Return each object's resource version by UID. Events get 0, so that updates of their counts are no changes."""
     return {record.uid: 0 if kind.key in EVENT_KINDS else record.version for kind, record in store.all_records()}
 
 

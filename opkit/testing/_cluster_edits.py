@@ -80,7 +80,6 @@ class ClusterEdits:
         raise NotImplementedError
 
     def _wall(self) -> datetime.datetime:
-        """Return the time on the simulated API server's clock."""
         raise NotImplementedError
 
     def _on_crd_replaced(self) -> None:
@@ -89,7 +88,6 @@ class ClusterEdits:
 
     @contextlib.contextmanager
     def _following_crds(self) -> Iterator[None]:
-        """Call `_on_crd_replaced` after a `with` block that has replaced a guessed CRD."""
         before = len(self._guesses.successors)
         try:
             yield

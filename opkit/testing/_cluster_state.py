@@ -40,8 +40,6 @@ _shown.maxstring = _shown.maxother = 80
 
 
 class Key(NamedTuple):
-    """Identify an object by its kind and name."""
-
     kind: str
     namespace: str
     name: str
@@ -200,7 +198,6 @@ class RandomValues:
             self._paths[key].difference_update(varying_paths(objects, groups.get(key, objects)))
 
     def differences(self, wanted: State, found: State) -> list[Difference]:
-        """Return the differences between two states that are not random."""
         return differences(self.masked(wanted), self.masked(found))
 
     def masked(self, state: State) -> State:
@@ -266,6 +263,5 @@ def describe_unused(ignore: Iterable[str], known_paths: Iterable[str]) -> list[s
 
 
 def report_unused(check: str, sentences: Sequence[str]) -> None:
-    """Raise `ValueError` with the result of `describe_unused`, if there is any."""
     if sentences:
         raise ValueError(f"{check}: {' '.join(sentences)}")

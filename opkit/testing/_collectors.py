@@ -50,8 +50,6 @@ class _Registration:
 
 
 class Collectors:
-    """Track the Prometheus collectors that the handlers of one test register."""
-
     def __init__(self) -> None:
         self._class = _registry_class()
         self._log: list[_Registration] = []
@@ -99,9 +97,7 @@ class Collectors:
         self._log.append(_Registration(registry, collector, replaced, importer))
 
     def _is_outdated(self, collector: Any, is_importing: bool) -> bool:
-        """
-        Return whether a Prometheus collector was registered by another simulated operator process, and may be replaced.
-        """
+        """Return whether another simulated process has registered a collector, so that it may be replaced."""
         if is_importing:
             return collector not in self._imported
         return _created_by.get(collector, current_process.get()) is not current_process.get()

@@ -49,7 +49,6 @@ class ProcessConnection(SimulatedCluster):
         return self.faults.affects(verb, resource.plural)
 
     def has_injected_error(self, verb: str, resource: Resource) -> bool:
-        """Return whether the test has made such a request fail."""
         return self.faults.will_fail(verb, resource.plural)
 
     async def resolve(self, selector: ResourceSelector) -> Resource:

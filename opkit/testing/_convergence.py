@@ -34,8 +34,6 @@ _RUNS_TO_CONVERGE = 5
 
 
 class Replayable(Protocol):
-    """Describe the `FakeEventInjector` methods that are needed to replay a test."""
-
     store: ClusterStore
     _random: random.Random
 
@@ -109,9 +107,7 @@ class History:
         options: Mapping[str, Any],
         store: ClusterStore,
     ) -> R:
-        """
-        Call an injector method, and record the call for replay unless it fails or was made by another injector method.
-        """
+        """Call an injector method, and record it for replay unless it fails or another such method has called it."""
         step = None
         if not self._depth:
             arguments, keywords = _copied((tuple(map(_by_name, args)), dict(options)), {})
@@ -152,7 +148,6 @@ def _name_in(injector: Replayable, ref: Reference, names: dict[Target, str]) -> 
 
 
 def _owners(store: ClusterStore, uids: Collection[str]) -> dict[str, Handle]:
-    """Return the objects that have these UIDs."""
     return {
         record.uid: Handle(kind.preferred.resource(), record.name, record.namespace or None, record.uid)
         for kind, record in (store.all_records() if uids else ())
@@ -173,9 +168,7 @@ def _copied(value: Any, uids: Mapping[str, str]) -> Any:
 
 
 def _by_name(value: Any) -> Any:
-    """
-    Replace an object handle by a (resource, name, namespace) tuple, because the object has another UID in a replay.
-    """
+    """Replace a handle by (resource, name, namespace), because the object has another UID in a replay."""
     return (value.resource, value.name, value.namespace) if isinstance(value, Handle) else value
 
 
@@ -209,7 +202,6 @@ def check(history: History, wanted: State, fresh: Callable[[], Replayable], read
 
 
 def play(injector: Replayable, steps: list[Step]) -> None:
-    """Repeat a test's steps on another injector."""
     names: dict[Target, str] = {}
     for step in steps:
         step.play(injector, names)
@@ -249,6 +241,5 @@ def _learn_random_values(steps: list[Step], fresh: Callable[[], Replayable], rea
 
 
 def time_for_intervals(plan: Plan) -> float:
-    """Return the extra seconds that a check gives an operator to converge."""
     intervals = (one.min_interval or 0.0 for resource in plan.resources for one in resource.controllers)
     return _RUNS_TO_CONVERGE * max(intervals, default=0.0)

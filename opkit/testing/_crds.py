@@ -22,7 +22,6 @@ logger = get_logger("opkit.testing")
 
 
 def crds_of(store: ClusterStore) -> Endpoint:
-    """Return the simulated API server's endpoint for CustomResourceDefinitions."""
     return store.endpoint("apiextensions.k8s.io", "v1", "customresourcedefinitions")
 
 

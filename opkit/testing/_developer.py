@@ -4,7 +4,6 @@ import os
 
 
 def current_kubeconfig() -> str:
-    """Return the kubeconfig paths that a client would use now."""
     return os.environ.get("KUBECONFIG") or os.path.expanduser("~/.kube/config")
 
 

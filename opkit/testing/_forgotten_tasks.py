@@ -16,8 +16,6 @@ _is_in_handler = contextvars.ContextVar("opkit_is_in_handler", default=False)
 
 
 class HandlerTasks:
-    """Track the tasks that handlers start in one event loop, directly or through other tasks."""
-
     def __init__(self) -> None:
         self._tasks: weakref.WeakKeyDictionary[asyncio.Task[Any], None] = weakref.WeakKeyDictionary()
 
@@ -32,7 +30,6 @@ class HandlerTasks:
             _is_in_handler.set(previous)  # a token would be invalid if an abandoned call is garbage-collected
 
     def add(self, task: asyncio.Task[Any]) -> None:
-        """Track a new task if a handler has started it."""
         if _is_in_handler.get():
             self._tasks[task] = None
 

@@ -33,7 +33,6 @@ _EARLIER = "correct the object, or install the CRD before adding objects, for ex
 
 
 def named_resources(plan: Plan) -> list[ResourceSelector]:
-    """Return the resources that opkit's and kopf's handlers name."""
     return [*plan.named_resources(), *_of_kopf(plan), *(one.resource for one in plan.webhooks)]
 
 
@@ -74,7 +73,6 @@ class PlaceholderCrds:
                 self._define(selector, selector.group or _GROUP, selector.version or "v1")
 
     def is_placeholder(self, name: str) -> bool:
-        """Return whether the CRD with this name was guessed."""
         plural, _, group = name.partition(".")
         return (group, plural) in self._made
 
@@ -127,9 +125,7 @@ class PlaceholderCrds:
         return [one for one in named if any(found.kind_key == guess.key for found in one.select(served))]
 
     def learn(self, wanted: ResourceSelector) -> None:
-        """
-        Correct the guessed kind, group or version of a placeholder CRD, so that the simulated cluster serves `wanted`.
-        """
+        """Correct the guessed kind, group or version of a placeholder CRD, so that `wanted` is served."""
         if not self._made or self._is_served(wanted):
             return
         for key, selector in list(self._made.items()):
@@ -238,7 +234,6 @@ def _names(name: str) -> tuple[str, str]:
 
 
 def _cannot_replace(real: Kind, reason: str) -> ApiError:
-    """Return the error for a CRD whose placeholder has to stay."""
     return ApiError.of(409, "AlreadyExists", f"the CRD {real.qualified} can't replace the guessed one: {reason}")
 
 

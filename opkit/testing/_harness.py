@@ -46,10 +46,7 @@ _STEPS = frozenset({"drain", "advance", "settle", "trigger", "restart", "lose_le
 
 
 class Harness(Records, abc.ABC):
-    """
-    Manage a test's handler modules, simulated cluster and event loops, and raise errors that occur outside handler
-    calls.
-    """
+    """Manage a test's handler modules, cluster and event loops, and raise the errors from outside handler calls."""
 
     runs = 0
     """How often any operator has been run, which tells the fault search about tests that it can't repeat."""
@@ -198,7 +195,6 @@ class Harness(Records, abc.ABC):
         """Stop all simulated operator processes, and return the names of the asyncio tasks that they left running."""
 
     def _running_process(self) -> Process | None:
-        """Return the process whose event loop is running, if any."""
         return next((process for process in self._processes() if process.loop.is_running()), None)
 
     def _wall(self) -> datetime.datetime:
@@ -270,10 +266,7 @@ class Harness(Records, abc.ABC):
 
     @contextlib.contextmanager
     def _guarded(self) -> Iterator[None]:
-        """
-        Wrap a block in which handlers run: forbid `time.sleep`, and afterwards raise any error from outside handler
-        calls.
-        """
+        """Forbid `time.sleep` in a block that runs handlers, and then raise any error from outside their calls."""
         self._has_run = True
         Harness.runs += 1
         with (
@@ -327,9 +320,7 @@ class Harness(Records, abc.ABC):
             raise
 
     def _take_errors(self) -> list[BaseException]:
-        """
-        Return the errors that must fail the test, such as operator crashes, that occurred since this was last called.
-        """
+        """Return the new errors that must fail the test, such as operator crashes."""
         errors = [error for loop in self._loops for error in loop.errors]
         errors += [*self._recorder.bugs, *self._recorder.take_forgotten_awaits()]
         errors += [error for process in self._processes() if (error := process.error()) is not None]

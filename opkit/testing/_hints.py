@@ -19,7 +19,6 @@ _AWAITS = f"awaits a library's thread or other real work, {REAL_IO_REMEDY}"
 
 
 def with_causes(errors: Iterable[BaseException | None]) -> list[BaseException]:
-    """Return these errors, and all that they wrap."""
     found: dict[int, BaseException] = {}
     waiting = list(errors)
     while waiting:

@@ -54,7 +54,6 @@ class Hooks:
         return value
 
     def on_request(self, request: ApiRequest) -> Interference | None:
-        """Decide what happens to one of the operator's API requests."""
         return None
 
     def on_restart(self) -> Collection[str]:
@@ -66,7 +65,6 @@ class Hooks:
 
 
 def has_version(request: ApiRequest) -> bool:
-    """Return whether a request is conditional on a resource version."""
     body = request.body
     if isinstance(body, dict):
         parts = (body.get("metadata"), body.get("preconditions"))

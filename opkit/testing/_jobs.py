@@ -63,9 +63,7 @@ class _Worker:
 
 
 class Job:
-    """
-    Run a synchronous function in a thread, taking turns with the event loop so that only one of them runs at a time.
-    """
+    """Run a function in a thread that takes turns with the event loop, so that only one of them runs at a time."""
 
     def __init__(
         self,
@@ -123,7 +121,6 @@ class Job:
         return False
 
     def is_importing(self) -> bool:
-        """Return whether the thread is in the middle of importing a module."""
         return any(frame.f_code.co_name == "<module>" for frame in self._frames())
 
     def describe(self) -> str:
@@ -211,7 +208,6 @@ _job = _Current()
 
 
 def current_job() -> Job | None:
-    """Return the job that the calling thread runs, if any."""
     return _job.current
 
 

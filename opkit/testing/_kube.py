@@ -38,7 +38,6 @@ class KubeServerError(OpkitError):
 
 
 def assets_from_environment() -> Path | None:
-    """Return the directory in `KUBEBUILDER_ASSETS`, or `None` if it is unset."""
     folder = os.environ.get("KUBEBUILDER_ASSETS")
     return Path(folder) if folder else None
 
@@ -310,10 +309,7 @@ class _Process:
         return self._popen.poll() is not None
 
     def stop(self, *, kill: bool = False) -> None:
-        """
-        Send the program SIGTERM, and SIGKILL if it is still running after 10 seconds. With `kill`, send SIGKILL at
-        once.
-        """
+        """Send SIGTERM, and SIGKILL if the program still runs after 10 seconds. With `kill`, send SIGKILL at once."""
         assert self._popen.stdin is not None
         if kill:
             self._popen.stdin.write(b"kill")

@@ -64,7 +64,6 @@ class LoadOnce:
         self._prefixes = tuple(f"{name}." for name in module_names(names))
 
     def covers(self, name: str) -> bool:
-        """Return whether the test has named this module or its package."""
         return f"{name}.".startswith(self._prefixes)
 
     def remember(self, modules: Mapping[str, ModuleType], registry: Registry) -> None:
@@ -95,7 +94,6 @@ class LoadOnce:
 
 
 def is_loaded_once(scope: Mapping[str, Any]) -> bool:
-    """Return whether these are the globals of a module that is not executed again."""
     return any(vars(loaded.module) is scope for loaded in _loaded.get(scope.get("__name__", ""), {}).values())
 
 

@@ -34,8 +34,6 @@ class Filtered:
 
 
 class Records(ClusterEdits):
-    """Let a test query the recorded handler calls, API writes and filtered-out watch events."""
-
     def _require_reconciles(self, method: str, ref: Reference | None = None) -> None:
         """Raise `ValueError` if only kopf handles the object, or all objects, so that `method` would find nothing."""
         resources, hosted = self._plan.resources, self._plan.kopf_handlers
@@ -99,7 +97,6 @@ class Records(ClusterEdits):
 
 
 def scheduled_in(process: Process | None, now: float) -> list[Scheduled]:
-    """Return the reconciles that a process has queued, earliest first."""
     resources = process.operator._watches if process is not None else None
     queued = [
         Scheduled(request.key, request.due - now, request.triggers, request.attempt, controller.name)

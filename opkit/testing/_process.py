@@ -47,8 +47,6 @@ PERIODIC = frozenset({Trigger.RESYNC, Trigger.REQUEUE})
 
 
 class VirtualClock(LoopClock):
-    """Derive the wall-clock time from a virtual loop's time."""
-
     def __init__(self, loop: VirtualLoop, start: datetime.datetime) -> None:
         super().__init__(loop)
         self._start = start
@@ -71,10 +69,7 @@ class _LoopGuard(Observer):
 
 
 def copy_of(settings: Settings) -> Settings:
-    """
-    Deep-copy the settings, but keep the user's leader election scope, custom elector and shared queue as the same
-    objects.
-    """
+    """Deep-copy the settings, except for the user's leader election scope, custom elector and shared queue."""
     election, queue = settings.leader_election, settings.queue
     shared = (election.sharding, election.elector, queue.strategy if queue.is_shared else None)
     # A thread pool can't be copied, and the virtual loop does not use it.
@@ -165,7 +160,6 @@ class Process:
 
     @property
     def kopf(self) -> KopfHost | None:
-        """Return the host of the kopf handlers, once there is one."""
         return self.operator._internals.kopf
 
     def kopf_work(self, calls: Sequence[Call] = ()) -> list[str]:
@@ -293,7 +287,6 @@ class Process:
                 task.cancel()
 
     def on_end(self, callback: Callable[[], None]) -> None:
-        """Call a function in the event loop when the operator ends."""
         self._task.add_done_callback(lambda _: callback(), context=contextvars.Context())
 
     def on_exit_for_restart(self, restart: Callable[[], None]) -> None:
@@ -333,7 +326,6 @@ class Process:
             self._loop.run_now()
 
     def context(self) -> contextvars.Context:
-        """Return a context for callbacks that belong to this process."""
         return self._context.copy()
 
     def suspend(self) -> Callable[[], None]:

@@ -23,9 +23,7 @@ class TimelineEntry:
 
 
 class Recorder(Observer):
-    """
-    Record the handler calls, API writes, filtered-out watch events and internal errors of a test's operators, in order.
-    """
+    """Record the handler calls, writes, filtered-out events and internal errors of a test's operators, in order."""
 
     def __init__(self, now: Callable[[], float]) -> None:
         self.now = now
@@ -48,10 +46,7 @@ class Recorder(Observer):
         self.note("call", call)
 
     def take_forgotten_awaits(self) -> list[BaseException]:
-        """
-        Return the `ForgottenAwait` errors of the handler calls that ended since this was last called, to fail the test
-        with.
-        """
+        """Return the `ForgottenAwait` errors of the handler calls that have ended since this was last called."""
         ended = [call for call in self._open if call.outcome is not None]
         self._open = [call for call in self._open if call.outcome is None]
         return [call.error for call in ended if isinstance(call.error, ForgottenAwait)]
@@ -131,7 +126,6 @@ def _lines(moment: TimelineEntry) -> Iterator[str]:
 
 
 def describe_call(call: Call) -> str:
-    """Describe a handler call and its outcome in one line."""
     where = f"{call.namespace}/{call.name}" if call.namespace else call.name
     triggers = ", ".join(sorted(call.trigger)) or call.controller  # calls of kopf handlers have no trigger
     line = f"call {call.handler} for {where} (attempt {call.attempt}; {triggers})"

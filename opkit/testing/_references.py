@@ -129,9 +129,7 @@ class NameResolver:
         return Target(resource, reference[1], namespace if resource.namespaced else None)
 
     def _as_served(self, resource: Resource) -> Resource:
-        """
-        Return `resource`, switched to the preferred API version if the simulated cluster no longer serves its version.
-        """
+        """Switch a resource to its preferred API version if the cluster no longer serves its own."""
         kind = self._store.kind_at(resource.kind_key)
         if kind is None or kind.endpoint(resource.version) is not None or not kind.served_versions:
             return resource

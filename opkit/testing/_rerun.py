@@ -70,10 +70,7 @@ def _importable_directory(name: str, module: ModuleType) -> Iterator[None]:
 
 
 class _Finder(MetaPathFinder):
-    """
-    Intercept imports of handler modules during a simulated restart, to execute them again in their existing module
-    objects.
-    """
+    """Intercept imports of handler modules during a restart, to execute them in their existing module objects."""
 
     def __init__(self, modules: Mapping[str, ModuleType], kept: Collection[str], once: LoadOnce) -> None:
         self._once = once
@@ -94,7 +91,6 @@ class _Finder(MetaPathFinder):
 
 
 def _is_other_file_with_same_name(one: str, other: str) -> bool:
-    """Return whether two paths have the same base name but are different files."""
     return os.path.basename(one) == os.path.basename(other) and os.path.realpath(one) != os.path.realpath(other)
 
 

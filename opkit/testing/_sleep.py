@@ -34,7 +34,6 @@ _with_sleep: list[str] = []
 
 @contextlib.contextmanager
 def no_real_sleep(*loops: VirtualLoop) -> Iterator[None]:
-    """Replace `time.sleep` for the code in these event loops during a `with` block."""
     sleep = time.sleep
     outer_loops = _loops.copy()
     libraries = _importers_of_sleep()

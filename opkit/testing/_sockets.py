@@ -105,7 +105,6 @@ def _with_remedy(address: Any) -> Iterator[None]:
 
 
 def add_if_remote(address: Any, remote: set[str]) -> None:
-    """Add a socket address to `remote` if it is beyond loopback."""
     if isinstance(address, tuple) and not _is_loopback(address[0]):
         remote.add(_shown(address))
 

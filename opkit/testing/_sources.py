@@ -177,9 +177,7 @@ class HandlerModules:
 
     @contextlib.contextmanager
     def preserving_modules(self) -> Iterator[None]:
-        """
-        Save the handler modules' attributes, and restore them after a `with` block that may re-execute the modules.
-        """
+        """Restore the handler modules' attributes after a `with` block that may execute the modules again."""
         registry, before = self.registry, [(module, dict(vars(module))) for module in self.modules().values()]
         try:
             with self._collectors.temporary(), self.redirect.temporary():
@@ -311,7 +309,6 @@ def _names_of(wanted: Path | str | ModuleType) -> list[str]:
 
 
 def _folder_of_caller() -> list[Path]:
-    """Return the directory of the calling test file, if it has one."""
     files = (frame.f_code.co_filename for frame, _ in traceback.walk_stack(None))
     file = next((file for file in files if not file.startswith(OURS)), "")
     folder = Path(file).absolute().parent

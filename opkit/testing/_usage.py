@@ -44,7 +44,6 @@ class Attributes(NamedTuple):
 
 
 def of_request(request: ApiRequest) -> Attributes:
-    """Return the attributes of a request of opkit's client."""
     resource, namespace, is_collection = request.resource, request.namespace, request.verb in ("list", "watch")
     name = _selected_name(request.field_selector) if is_collection else request.name
     if not resource.namespaced:

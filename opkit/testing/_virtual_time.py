@@ -66,9 +66,7 @@ class NumberedTask(asyncio.Task[Any]):
 
 
 class VirtualLoop(asyncio.BaseEventLoop):
-    """
-    Run asyncio code in virtual time. The only other threads that may call this loop are those of its `run_in_executor`.
-    """
+    """Run asyncio code in virtual time. Of other threads, only those of `run_in_executor` may call this loop."""
 
     # Base class attributes that the type stubs omit.
     _scheduled: list[Any]
@@ -338,11 +336,9 @@ class VirtualLoop(asyncio.BaseEventLoop):
 
     @property
     def has_work(self) -> bool:
-        """Return whether any callback is ready to run."""
         return bool(self._ready)
 
     def next_timer(self) -> float | None:
-        """Return the time of the next timer, or `None`."""
         scheduled = self._scheduled
         while scheduled and scheduled[0]._cancelled:
             heapq.heappop(scheduled)._scheduled = False
@@ -364,7 +360,6 @@ class VirtualLoop(asyncio.BaseEventLoop):
             )
 
     def fail(self, error: BaseException) -> None:
-        """Record an error that must fail the test."""
         self.errors.append(error)
 
     def waiting_tasks(self) -> list[str]:

@@ -83,7 +83,6 @@ class WallClock:
 
 
 def _is_set_by_test() -> bool:
-    """Return whether the test controls the wall clock itself."""
     if _is_mocked():
         return True
     # Not imported earlier, because it would take a mock of `time.time` for the built-in function.

@@ -13,8 +13,6 @@ REFUSED = "connect: connection refused"
 
 
 class WebhookRoute(Protocol):
-    """Describe how a test's simulated API server reaches the operator."""
-
     def _deliver(self, call: Call, reply: Callable[[Outcome], None]) -> None:
         """Pass a call to an operator process, and its outcome to `reply`, unless the network loses either."""
 
@@ -30,8 +28,6 @@ class _Client(Protocol):
 
 
 class WebhookTransport:
-    """Implement `Transport` in virtual time."""
-
     def __init__(self, route: WebhookRoute) -> None:
         self._route = route
         self.is_down = False

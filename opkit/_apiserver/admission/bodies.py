@@ -42,7 +42,6 @@ def check_type(endpoint: Endpoint, body: Any) -> None:
 
 
 def without_metadata(stored: Raw) -> Raw:
-    """Return an object without its metadata."""
     return {key: value for key, value in stored.items() if key != "metadata"}
 
 
@@ -137,9 +136,7 @@ def _with_nulls(given: Any, completed: Any) -> Any:
 
 
 def causes(endpoint: Endpoint, new: Raw, old: Raw | None, subresource: str = "") -> list[Cause]:
-    """
-    Return an object's validation errors. On update, unchanged metadata or unchanged content is not validated again.
-    """
+    """Return an object's validation errors. An update does not validate unchanged metadata or content again."""
     # This lets an object that predates a stricter CRD still be deleted and lose its finalizers.
     found: list[Cause] = []
     if old is None:
@@ -178,6 +175,5 @@ def _scale_causes(endpoint: Endpoint, body: Raw) -> Iterator[Cause]:
 
 
 def raise_if_invalid(endpoint: Endpoint, meta: Raw, found: list[Cause]) -> None:
-    """Raise 422 if there are validation errors."""
     if found:
         raise errors.invalid(endpoint.kind, meta.get("name") or "", found)

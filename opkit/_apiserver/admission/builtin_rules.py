@@ -78,7 +78,6 @@ def _stored_causes(endpoint: Endpoint, stored: Raw) -> list[Cause]:
 
 
 def _type_of(endpoint: Endpoint) -> str:
-    """Return the name of the Go type that a kind is stored as."""
     kind = endpoint.kind
     group, _ = kind.key
     version = kind.versions[0] if endpoint.version.to_storage is not None else endpoint.version
@@ -88,7 +87,6 @@ def _type_of(endpoint: Endpoint) -> str:
 
 
 def _check_creation(kind: str, new: Raw, found: Found) -> None:
-    """Append the validation errors that only a new object can have to `found`."""
     if kind in _CREATION_CHECKS:
         _CREATION_CHECKS[kind](new, found)
 

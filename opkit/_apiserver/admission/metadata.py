@@ -92,7 +92,6 @@ def embedded_causes(resources: Iterable[SchemaValue]) -> Iterator[Cause]:
 
 
 def name_causes(kind: Kind, meta: Raw) -> Iterator[Cause]:
-    """Yield the validation errors of a new object's `name` and `generateName`."""
     prefix = meta.get("generateName")
     if prefix and kind.key != ("", "replicationcontrollers"):  # of which kube-apiserver checks only the name
         for problem in _name_problems(kind.group, kind.plural, formats.as_prefix(prefix)):
@@ -113,9 +112,7 @@ def causes(kind: Kind, meta: Raw) -> Iterator[Cause]:
 
 
 def change_causes(old: Raw, new: Raw) -> Iterator[Cause]:
-    """
-    Yield a validation error for each forbidden metadata change. Call this before `restore` overwrites the changes.
-    """
+    """Yield an error for each forbidden metadata change. Call this before `restore` overwrites the changes."""
     # Other server-managed fields are restored silently, because clients send back whole objects.
     for field in ("uid", "deletionTimestamp", "deletionGracePeriodSeconds"):
         if field in new and new[field] != old.get(field):

@@ -122,7 +122,6 @@ def _tolerates(toleration: Raw, key: str) -> bool:
 
 
 def _qos_class(containers: Iterable[Raw]) -> str:
-    """Return the QoS class of a Pod with these containers."""
     given = [(item["resources"].get("requests", {}), item["resources"].get("limits", {})) for item in containers]
     names = ("cpu", "memory")
     requested = {
@@ -137,7 +136,6 @@ def _qos_class(containers: Iterable[Raw]) -> str:
 
 
 def job_labels(meta: Raw) -> dict[str, str]:
-    """Return the labels that identify the Pods of the Job with this metadata."""
     labels = {"controller-uid": meta.get("uid", ""), "job-name": meta.get("name", "")}
     return labels | {f"batch.kubernetes.io/{key}": value for key, value in labels.items()}
 
@@ -191,9 +189,7 @@ def _service(body: Raw, old: Raw | None) -> None:
 
 
 def _drop_old_type_fields(body: Raw, before: Raw) -> None:
-    """
-    When a Service's type changes, drop the fields that only the old type supports, unless the update changed them.
-    """
+    """Drop the fields that only a Service's old type supports, unless the update has changed them."""
     spec = body["spec"]
     dropped = ["externalTrafficPolicy"] if is_external(before) and not is_external(spec) else []
     if before["type"] == "LoadBalancer" != spec["type"]:

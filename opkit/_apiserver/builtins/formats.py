@@ -107,7 +107,6 @@ def port_name(value: str) -> Problems:
 
 
 def between(low: int, high: int) -> Format:
-    """Return a validator for the inclusive range from `low` to `high`."""
     message = (f"must be between {low} and {high}, inclusive",)
     return lambda value: () if low <= value <= high else message
 
@@ -148,12 +147,10 @@ def mode(value: int) -> Problems:
 
 
 def port(value: int | str) -> Problems:
-    """Validate a port number or name."""
     return port_number(value) if isinstance(value, int) else port_name(value)
 
 
 def int_or_percent(value: int | str) -> Problems:
-    """Validate a non-negative number or a percentage."""
     return not_negative(value) if isinstance(value, int) else percentage(value)
 
 
@@ -247,7 +244,6 @@ def path_without_backsteps(value: str) -> Problems:
 
 
 def optional_label(value: str) -> Problems:
-    """Validate a DNS label that may be empty."""
     return dns_label_problems(value) if value else ()
 
 
@@ -257,12 +253,10 @@ def class_name(value: str) -> Problems:
 
 
 def host(value: str) -> Problems:
-    """Validate a host name or wildcard."""
     return wildcard_name(value) if "*" in value else domain_problems(value)
 
 
 def rule_host(value: str) -> Problems:
-    """Validate the host of an Ingress rule."""
     if parse_address(value) is not None:
         yield "must be a DNS name, not an IP address"
     yield from host(value)

@@ -28,9 +28,7 @@ class CrdController:
         self._context = context
 
     def on_commit(self, commit: Commit) -> None:
-        """
-        Establish or clean up a CRD after it changes, and finish deleting a CRD once its last custom object is gone.
-        """
+        """Establish or clean up a changed CRD, and finish deleting one once its last custom object is gone."""
         # As in kube-apiserver, the objects of a deleted CRD are removed without admission.
         if self._context.webhooks.dispatcher.current is not None:
             with self._context.webhooks.dispatcher.running(None):
@@ -85,7 +83,6 @@ class CrdController:
                 self._reconcile_crd(other.body(), other)
 
     def _delete_objects(self, defined: Kind) -> None:
-        """Delete the objects of a CRD that is being deleted."""
         endpoint = Endpoint(defined, defined.versions[0])
         for record in self._context.records(endpoint):
             # An earlier deletion may have cascaded to this object.
@@ -108,7 +105,6 @@ class CrdController:
 
 
 def _stored_schema(kind: Kind) -> Raw | None:
-    """Return the OpenAPI schema of a custom resource's storage version."""
     return next((version.schema.source for version in kind.versions if version.is_storage and version.schema), None)
 
 
@@ -120,8 +116,6 @@ def _awaits_cleanup(body: Raw) -> bool:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class _NamingResult:
-    """Store a CRD's accepted names and the last naming conflict, if any."""
-
     names: Raw
     reason: str = "NoConflicts"
     message: str = "no conflicts found"

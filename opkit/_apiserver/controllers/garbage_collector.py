@@ -43,9 +43,7 @@ class OwnerIndex:
         return [self._keys_by_uid[owner] for owner in sorted(before - owners) if owner in self._keys_by_uid]
 
     def drop(self, object_key: ObjectKey, uid: str) -> list[ObjectKey]:
-        """
-        Remove a deleted object from the index, and return the keys of its dependents followed by those of its owners.
-        """
+        """Remove a deleted object, and return the keys of its dependents followed by those of its owners."""
         owners = self._link(object_key, frozenset())
         self._keys_by_uid.pop(uid, None)
         # Sort, because set order varies between processes.
@@ -107,7 +105,6 @@ def _is_empty(context: WriteContext, name: str) -> bool:
 
 
 def _finalize(context: WriteContext, name: str) -> None:
-    """Remove a namespace's `spec.finalizers`."""
     endpoint = context.catalog[NAMESPACES].preferred
     body = endpoint.decode(context.get(endpoint, name))
     body["spec"] = {**body.get("spec", {}), "finalizers": []}
@@ -169,9 +166,7 @@ class GarbageCollector:
             self._due.remove((commit.key, "", commit.record.name))
 
     def collect(self) -> None:
-        """
-        Check the objects that `track` queued, and delete those whose owners are gone or whose namespace is terminating.
-        """
+        """Delete the objects that `track` queued, if their owners are gone or their namespace is terminating."""
         # Reentered from our own write, whose follow-up work is already queued.
         if self._is_running:
             return
@@ -322,5 +317,4 @@ class GarbageCollector:
 
 
 def _is_deleting_in_foreground(meta: Raw) -> bool:
-    """Return whether an object is being deleted in the foreground."""
     return bool(meta.get("deletionTimestamp")) and FOREGROUND in (meta.get("finalizers") or ())

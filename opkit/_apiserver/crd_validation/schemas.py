@@ -20,8 +20,6 @@ _QUADRATIC = "uniqueItems cannot be set to true since the runtime complexity bec
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class _SchemaLocation:
-    """Describe where a subschema is within a CRD schema."""
-
     path: str
     is_root: bool = False
     is_metadata: bool = False
@@ -33,7 +31,6 @@ class _SchemaLocation:
 
 
 def causes(schema: Raw, path: str) -> list[Cause]:
-    """Return the validation errors of one CRD version's OpenAPI schema."""
     found: list[Cause] = []
     if schema.get("nullable"):
         found.append(forbidden_value(f"{path}.nullable", "nullable cannot be true at the root"))
@@ -67,7 +64,6 @@ def _has_nonstructural_keywords(schema: Raw) -> bool:
 
 
 def _subschemas(schema: Raw) -> Iterator[tuple[str, Raw]]:
-    """Yield the direct subschemas, each with its path suffix."""
     for name, below in (schema.get("properties") or {}).items():
         yield f".properties[{name}]", below
     for word in ("items", "additionalProperties", "not"):

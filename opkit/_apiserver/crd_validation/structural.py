@@ -38,7 +38,6 @@ _FORBIDDEN_IN_ALTERNATIVES = {
 
 
 def causes(schema: Raw, path: str) -> list[Cause]:
-    """Return the violations of the structural schema rules."""
     found = [*_structure_causes(schema, path, "root"), *_missing_causes(schema, schema, path, path)]
     return sorted(found, key=lambda cause: (cause.field, cause.message))
 

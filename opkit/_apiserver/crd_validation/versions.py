@@ -33,7 +33,6 @@ _COMMON = {
 
 
 def causes(versions: list[Raw]) -> Iterator[Cause]:
-    """Validate each version of a CRD."""
     common = {part for part in _COMMON if _is_common([version.get(part) for version in versions])}
     for index, version in enumerate(versions):
         path = f"spec.versions[{index}]"

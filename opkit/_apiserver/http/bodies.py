@@ -33,8 +33,6 @@ _SHOWN = 30
 
 
 class RequestBody(NamedTuple):
-    """Store a decoded request body and its decoding warnings, such as duplicate keys."""
-
     value: Any
     warnings: tuple[str, ...] = ()
 
@@ -62,7 +60,6 @@ async def read(request: web.BaseRequest) -> bytes:
 
 
 async def read_object(request: web.BaseRequest, endpoint: Endpoint, subresource: str = "") -> RequestBody:
-    """Decode the body of a create or update request."""
     # Scale is a built-in kind, even for a custom resource.
     is_builtin = endpoint.kind.is_builtin or subresource == "scale"
     name = "Scale" if subresource == "scale" else endpoint.kind.kind
@@ -114,9 +111,7 @@ def _check_depth(body: Any) -> None:
 
 
 def _check_json_patch_depth(patch: list[Any]) -> None:
-    """
-    Raise `LimitError` if a JSON patch would nest an object too deeply, counting each value's depth plus its path's.
-    """
+    """Raise `LimitError` if the depth of any value plus that of its path is too great."""
     for operation in patch:
         if isinstance(operation, dict) and isinstance(path := operation.get("path"), str):
             limits.check_depth({**operation, "value": None})
@@ -141,7 +136,6 @@ def _type_problem(value: Any, is_builtin: bool, data: bytes) -> str:
 
 
 async def read_patch(request: web.BaseRequest, is_builtin: bool) -> tuple[str, RequestBody]:
-    """Return the type and the decoded body of a patch request."""
     # Strategic merges rely on Go types, which custom resources don't have.
     accepted = [type for type in PATCH_TYPES if is_builtin or "strategic" not in type]
     type = media_type(request)
@@ -185,7 +179,6 @@ def _json_patch_warnings(patch: Any, warnings: tuple[str, ...]) -> Iterator[str]
 
 
 async def read_options(request: web.BaseRequest) -> Any:
-    """Decode the optional body of a delete request."""
     data = await read(request)
     if not data:
         return None

@@ -21,8 +21,6 @@ from opkit._core.timing.clock import time_of_day
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class EmbeddedServer:
-    """Describe a running embedded API server and the path of its kubeconfig."""
-
     server: ApiServer
     kubeconfig: Path
     deferred: Sequence[Raw] = ()

@@ -39,7 +39,6 @@ class ResourceHandlers:
         self._streams: set[WatchStream] = set()
 
     def stop_streams(self) -> None:
-        """End all watches cleanly."""
         for stream in self._streams:
             stream.stop()
 
@@ -262,9 +261,7 @@ def _check_type(route: Route, patch: Any) -> None:
 
 
 def _report_warnings(warnings: tuple[str, ...], options: Options) -> None:
-    """
-    Reject, send as warnings or ignore the duplicate fields of a server-side apply, according to `fieldValidation`.
-    """
+    """Reject, report or ignore the duplicate fields of a server-side apply, according to `fieldValidation`."""
     if warnings and options.field_validation == "Strict":
         raise errors.bad_request(f"error strict decoding patch: {', '.join(warnings)}")
     for warning in warnings if options.field_validation == "Warn" else ():
@@ -297,7 +294,6 @@ def _deletion_status(route: Route, deleted: DeleteResult) -> dict[str, object]:
 
 
 def _abort_connection(request: web.BaseRequest) -> web.StreamResponse:
-    """Close the connection without a response."""
     if request.transport is not None:
         request.transport.abort()
     # aiohttp requires a response, although it is never sent.

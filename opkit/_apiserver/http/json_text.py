@@ -68,9 +68,7 @@ def _decode(text: str, hook: Any) -> Any:
 
 
 def _walk(value: Any, path: str, warnings: dict[str, None], is_typed: bool) -> Any:
-    """
-    Convert parsed (key, value) lists to dicts recursively, adding a warning for each duplicate key in document order.
-    """
+    """Convert parsed (key, value) lists to dicts recursively, and warn of duplicate keys in document order."""
     if isinstance(value, _Pairs):
         made: dict[str, Any] = {}
         for key, item in value:

@@ -29,9 +29,7 @@ class ManifestError(OpkitError):
 
 
 def load(sources: Iterable[str | Path | Raw]) -> list[Raw]:
-    """
-    Return the objects in these files, directory trees and parsed documents, in apply order. Raises `ManifestError`.
-    """
+    """Return the objects in these files, directory trees and documents, in apply order. Raises `ManifestError`."""
     bodies: list[Raw] = []
     for source in sources:
         if isinstance(source, dict):
@@ -66,9 +64,7 @@ def needed_placeholders(store: ClusterStore, placeholders: Sequence[Raw], bodies
 
 
 def files_in(path: Path) -> list[Path]:
-    """
-    Return the manifest files below a directory, or `[path]` if the path is not a directory. Raises `ManifestError`.
-    """
+    """Return the manifest files below a directory, or `[path]` for any other path. Raises `ManifestError`."""
     if not path.is_dir():
         return [path]
     files = []

@@ -19,13 +19,11 @@ def begin() -> None:
 
 
 def warn(text: str) -> None:
-    """Add a warning to the current request's response."""
     lines = text.partition(YAML_ERRORS)[2].splitlines() or [text]
     _warnings.get().update(dict.fromkeys(line.strip() for line in lines))
 
 
 def add_headers(response: web.StreamResponse) -> None:
-    """Add the collected warnings to a response that has not been sent."""
     texts = [text for text in _warnings.get() if text and text.isprintable()]
     if sum(map(len, texts)) > _MAX_TOTAL_LENGTH:
         texts = [text[:_TRUNCATED_LENGTH] for text in texts]

@@ -45,7 +45,6 @@ _SHUTDOWN_SECONDS = 5.0
 
 
 def kubeconfig_for(url: str, token: str) -> Raw:
-    """Return the kubeconfig of an embedded API server."""
     context = {"cluster": "opkit", "user": "opkit", "namespace": "default"}
     return {
         "apiVersion": "v1",
@@ -137,7 +136,6 @@ class ApiServer:
             self._runner = None
 
     def kubeconfig(self, path: str | os.PathLike[str]) -> Path:
-        """Write a kubeconfig for this server."""
         return write_kubeconfig(path, self.url, self.token)
 
     async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:

@@ -16,8 +16,6 @@ from opkit._core.api.body import Raw
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class ServerThread:
-    """Give access to an embedded API server that runs in another thread."""
-
     _running: EmbeddedServer
     _loop: asyncio.AbstractEventLoop
 

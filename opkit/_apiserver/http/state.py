@@ -171,9 +171,7 @@ def _replace(path: Path, text: bytes) -> None:
 
 
 class StateSaver:
-    """
-    Save the embedded API server's objects to a file on entering the `async with` block, after changes, and on exit.
-    """
+    """Save the store to a file on entering the `async with` block, after changes, and on exit."""
 
     def __init__(self, store: ClusterStore, path: Path) -> None:
         self._store = store

@@ -44,7 +44,6 @@ class Migration:
         self._endpoints.setdefault(kind.key, []).extend(Endpoint(kind, version) for version in kind.versions)
 
     def migrate(self, key: Key, stored: Raw) -> Raw:
-        """Return a stored object in the current format."""
         endpoints = self._endpoints[key]
         body: Raw = clone(stored)
         # Before defaults are added, because no manager owns those.

@@ -81,8 +81,6 @@ def _resolve(store: ClusterStore, group: str, version: str, rest: list[str]) -> 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class ListQuery:
-    """Store the options of a list or watch request."""
-
     selection: Selection
     version: int | None
     is_exact: bool

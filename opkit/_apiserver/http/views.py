@@ -79,8 +79,6 @@ class TableView:
 
 
 class MetadataView:
-    """Render objects as PartialObjectMetadata."""
-
     def __init__(self, endpoint: Endpoint) -> None:
         self._endpoint = endpoint
 
@@ -101,9 +99,7 @@ class MetadataView:
 
 
 def choose(request: web.BaseRequest, endpoint: Endpoint, is_stream: bool = False) -> ObjectView:
-    """
-    Return the renderer for the first supported format in the request's Accept header. Raises 406 if there is none.
-    """
+    """Return the view for the first supported format in the Accept header. Raises 406 if there is none."""
     for media, shape in _accepted(request):
         if media == YAML and is_stream:
             continue
@@ -153,7 +149,6 @@ def error_event(error: ApiError) -> bytes:
 
 
 def any_event(type: str, body: Raw) -> bytes:
-    """Encode a watch event with an arbitrary body."""
     return encode({"type": type, "object": body}) + b"\n"
 
 
@@ -169,6 +164,5 @@ def _list_meta(page: ListPage) -> Raw:
 
 
 def document(body: object, status: int = 200) -> web.Response:
-    """Return a JSON response."""
     text = json.dumps(body, separators=(",", ":")).encode()
     return web.Response(body=text, status=status, content_type="application/json")

@@ -52,7 +52,6 @@ class WatchStream:
         self._is_stopping = False
 
     def stop(self) -> None:
-        """End the watch cleanly."""
         self._is_stopping = True
         self._wakeup.wake()
 
@@ -123,16 +122,11 @@ class WatchStream:
         return min(BOOKMARK_INTERVAL, left - _LAST_BOOKMARK if left > _LAST_BOOKMARK else left)
 
     def _is_bookmark_due(self, left: float) -> bool:
-        """
-        Return whether to send a bookmark: the client allows bookmarks, and an object has changed since the watch
-        started.
-        """
+        """Return whether the client allows bookmarks, and an object has changed since the watch started."""
         return self._query.bookmarks and left > 0 and self._store.version > self._start
 
 
 class _WatchTransport(Protocol):
-    """Deliver watch events to one client."""
-
     async def open(self, request: web.BaseRequest) -> None: ...
 
     async def send(self, events: list[bytes]) -> None: ...
@@ -141,8 +135,6 @@ class _WatchTransport(Protocol):
 
 
 class _ChunkedTransport:
-    """Send each event as one line of a chunked response."""
-
     def __init__(self) -> None:
         self._response = web.StreamResponse(headers={"Content-Type": "application/json", "Cache-Control": "no-cache"})
         self._response.enable_chunked_encoding()

@@ -131,7 +131,6 @@ def _describe_kinds() -> Iterator[Kind]:
 
 
 def _conversions(name: str, plural: str, is_foreign_event: bool) -> tuple[Conversion | None, Conversion | None]:
-    """Return the conversions to and from the storage version, if any."""
     if is_foreign_event:
         return event_to_core, event_from_core
     if (plural, name) == ("horizontalpodautoscalers", "v1"):
@@ -156,7 +155,6 @@ def _version(name: str, resource: BuiltinResource, is_foreign_event: bool) -> Ki
 
 
 def autoscaler_to_v2(body: Raw) -> Raw:
-    """Convert a HorizontalPodAutoscaler from v1 to v2, its storage version."""
     if not isinstance(body.get("spec"), dict):
         return body  # rejected later, during decoding
     spec = dict(body["spec"])
@@ -197,5 +195,4 @@ def event_to_core(body: Raw) -> Raw:
 
 
 def event_from_core(body: Raw) -> Raw:
-    """Convert a stored Event to events.k8s.io."""
     return {_CORE_EVENT_NAMES.get(key, key): value for key, value in body.items()}

@@ -11,9 +11,7 @@ from opkit._core.api.resource import ResourceSelector
 
 
 class Catalog:
-    """
-    Hold the kinds that the API server serves, and look them up by API group and plural, or by apiVersion and kind.
-    """
+    """Look up the served kinds by API group and plural, or by apiVersion and kind."""
 
     def __init__(self, storage: Storage, kinds: Iterable[Kind], converter: Converter) -> None:
         self._converter = converter
@@ -51,10 +49,7 @@ class Catalog:
         return [kind for kind in self._kinds.values() if kind.verbs != ("create",) and not kind.storage[1]]
 
     def endpoint(self, group: str, version: str, plural: str) -> Endpoint:
-        """
-        Return the `Endpoint` (a kind in one API version) for a group, version and plural. Raises 404 if it is not
-        served.
-        """
+        """Return a kind in one API version. Raises 404 if it is not served."""
         names = (group, version, plural)
         if (known := self._endpoints.get(names)) is not None:
             return known
@@ -66,10 +61,7 @@ class Catalog:
         return endpoint
 
     def endpoint_of(self, body: Raw) -> Endpoint:
-        """
-        Return the `Endpoint` (a kind in one API version) for a body's apiVersion and kind. Raises 404 if it is not
-        served.
-        """
+        """Return the endpoint for a body's apiVersion and kind. Raises 404 if it is not served."""
         group, _, version = str(body.get("apiVersion") or "").rpartition("/")
         for kind in self._kinds.values():
             if kind.group == group and body.get("kind") in (kind.kind, *kind.aliases) and kind.endpoint(version):

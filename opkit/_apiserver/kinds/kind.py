@@ -35,8 +35,6 @@ Conversion = Callable[[Raw], Raw]
 
 
 class Converter(Protocol):
-    """Convert custom objects with conversion webhooks."""
-
     def converts(self, kind: Kind) -> bool:
         """Return whether a kind has a conversion webhook."""
 
@@ -61,8 +59,6 @@ class PrinterColumn:
 
 @dataclasses.dataclass(frozen=True, slots=True, eq=False)
 class KindVersion:
-    """Describe one version of a kind."""
-
     name: str
     subresources: frozenset[str] = frozenset()
     schema: Schema | None = None
@@ -120,7 +116,6 @@ class Kind:
 
     @property
     def has_crd(self) -> bool:
-        """Return whether a CRD defines this kind."""
         return not self.is_builtin and not self.is_plain_storage
 
     @functools.cached_property
@@ -173,9 +168,7 @@ class Kind:
 
 @dataclasses.dataclass(frozen=True, eq=False)
 class Endpoint:
-    """
-    Represent a kind in one served API version, and convert its objects between that version and their stored form.
-    """
+    """Represent a kind in one served API version, and convert its objects from and to their stored form."""
 
     kind: Kind
     version: KindVersion
@@ -211,7 +204,6 @@ class Endpoint:
         return Endpoint(self.kind, next((one for one in self.kind.versions if one.name == name), KindVersion(name)))
 
     def with_type_meta(self, body: Raw) -> Raw:
-        """Return a shallow copy of a body with this endpoint's `apiVersion` and `kind`."""
         return {"apiVersion": self.api_version, "kind": self.kind.kind, **_untyped(body)}
 
     def convert(self, body: Raw, target: Endpoint, *, is_partial: bool = False, prunes: bool = True) -> Raw:
@@ -242,16 +234,12 @@ class Endpoint:
         return body if self.version.schema is None else self.version.schema.complete(body, [])
 
     def _needs_no_conversion(self, record: Record) -> bool:
-        """Return whether a record's stored JSON can be served without conversion."""
         if self.has_converter:
             return record.stored_as == self.version.name and record.version >= self.kind.revised
         return self.version.from_storage is None and not self._converts and record.version >= self.kind.revised
 
     def from_stored(self, body: Raw, version: int, stored_as: str = "") -> Raw:
-        """
-        Convert a stored object to this API version, pruning and defaulting it if it was stored under a different
-        schema.
-        """
+        """Convert a stored object to this API version, pruned and defaulted if it was stored under another schema."""
         if self.version.from_storage is not None:
             return self.version.from_storage(body)
         if self.has_converter:
@@ -303,10 +291,7 @@ class Endpoint:
         return self.prefix + record.data[1:]
 
     def encode_item(self, record: Record) -> bytes:
-        """
-        Return a stored object as the JSON of a list item. As in kube-apiserver, built-in kinds omit apiVersion and
-        kind.
-        """
+        """Return the JSON of a list item. As in kube-apiserver, built-in kinds omit apiVersion and kind."""
         if not self.kind.is_builtin:
             return self.encode(record)
         return (
@@ -326,11 +311,9 @@ class Endpoint:
         return self.version.to_storage(kept) if self.version.to_storage is not None else kept
 
     def event(self, type: str, record: Record) -> bytes:
-        """Encode one watch event as a line."""
         return b'{"type":"' + type.encode() + b'","object":' + self.encode(record) + b"}\n"
 
     def resource(self) -> Resource:
-        """Describe this kind and API version as an `opkit.Resource`."""
         kind = self.kind
         return Resource(
             group=kind.group,

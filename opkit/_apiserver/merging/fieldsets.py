@@ -27,9 +27,7 @@ _encode = json.JSONEncoder(
 
 
 def of(body: Raw, rules: MergeRules) -> Fields:
-    """
-    Return the paths of the fields that an object sets, excluding apiVersion, kind and metadata that no manager owns.
-    """
+    """Return the paths that an object sets, without apiVersion, kind and the metadata that no manager owns."""
     return frozenset(path for path, _ in _leaves(body, rules))
 
 
@@ -45,9 +43,7 @@ def _is_atomic_list(path: Path, rules: MergeRules) -> bool:
 
 
 def changed(old: Raw, new: Raw, rules: MergeRules) -> tuple[Fields, Fields]:
-    """
-    Compare two versions of an object, and return the paths of the added or changed fields and of the removed fields.
-    """
+    """Return the paths of the added or changed fields, and those of the removed fields."""
     before, after = values(old, rules), values(new, rules)
     different = frozenset(path for path, value in after.items() if path not in before or not same(before[path], value))
     return different, frozenset(before.keys() - after.keys())
@@ -120,7 +116,6 @@ def value_step(value: Any) -> str:
 
 
 def to_json(fields: Fields) -> Raw:
-    """Serialize a field set as `fieldsV1`."""
     root: Raw = {}
     for path in sorted(fields):
         node = root

@@ -19,8 +19,6 @@ UPDATE, APPLY = "Update", "Apply"
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class ManagerEntry:
-    """Hold one `managedFields` entry: a field manager and the fields that it owns."""
-
     manager: str
     operation: str
     api_version: str

@@ -109,7 +109,6 @@ def _merge_object(document: Raw, patch: Raw, rules: TypeRules | None) -> Raw:
 
 
 def _retained(document: Raw, patch: Raw) -> Raw:
-    """Apply the `$retainKeys` directive, if present."""
     if "$retainKeys" not in patch:
         return document
     retained = patch["$retainKeys"]
@@ -163,9 +162,7 @@ def _is_directive(value: Any) -> bool:
 
 
 def _merge_list(known: list[Any], patch: list[Any], rules: TypeRules) -> list[Any]:
-    """
-    Merge a patch's list into the current list: objects are matched by their merge key, and scalars are merged as a set.
-    """
+    """Merge a patch's list into the current one: objects by their merge key, and scalars as a set."""
     if not any(isinstance(item, dict) for item in [*known, *patch]):
         return _in_order(_unique([*known, *patch]), patch, known, "")
     if not all(isinstance(item, dict) for item in [*known, *patch]):

@@ -28,8 +28,6 @@ _NULL_IN_SET = "without keys has an element that's an explicit null"
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class ApplyResult:
-    """Store the object and its managed fields after an apply."""
-
     body: Raw
     entries: list[ManagerEntry]
 

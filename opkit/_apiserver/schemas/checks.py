@@ -71,9 +71,7 @@ class SchemaValidator:
         """
 
     def validate(self, value: Any, path: str, old: Any = NOTHING) -> ValidationResult:
-        """
-        Return a value's validation errors, and the number of passed checks, which ranks `anyOf` and `oneOf` branches.
-        """
+        """Return the errors, and the number of passed checks, which ranks `anyOf` and `oneOf` branches."""
         if value is None:
             return self._validate_null(path)
         word, width = _TYPES[type(value)]
@@ -183,9 +181,7 @@ class SchemaValidator:
         return self._child(("additionalProperties",), self._additional) if isinstance(self._additional, dict) else None
 
     def _child(self, key: Any, schema: Raw) -> SchemaValidator:
-        """
-        Return the validator for a subschema, cached under `key`: a property name, or a tuple such as `("anyOf", 0)`.
-        """
+        """Return a subschema's validator, cached under `key`: a property name, or a tuple such as `("anyOf", 0)`."""
         known = self._below.get(key)
         if known is None:
             known = self._below[key] = SchemaValidator(schema, any_format=self._any_format)
@@ -212,9 +208,7 @@ class SchemaValidator:
         return score
 
     def _items_by_key(self, old: Any) -> dict[str, Any]:
-        """
-        Index the old items of an `x-kubernetes-list-type: map` list by key, so that new items can be matched with them.
-        """
+        """Index the old items of an `x-kubernetes-list-type: map` list, to match new items with them."""
         if not self._map_keys or not isinstance(old, list):
             return {}
         return {self._key(item): item for item in old}

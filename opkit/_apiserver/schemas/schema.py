@@ -36,15 +36,12 @@ class Schema:
         return SchemaNode(_drop_defaults(self.source), is_root=True)
 
     def causes(self, body: Raw, old: Raw | None = None) -> list[Cause]:
-        """
-        Return the validation errors of a defaulted custom object. Values that are unchanged from `old` are accepted.
-        """
+        """Validate a defaulted custom object. Values that are unchanged from `old` are accepted."""
         before: Any = NOTHING if old is None else old
         found, _ = self._checks.validate(body, "", before)
         return self._more_causes(found, body, before)
 
     def status_causes(self, body: Raw, old: Raw) -> list[Cause]:
-        """Validate a write to the status subresource."""
         found: list[Cause] = []
         schema = (self.source.get("properties") or {}).get("status")
         if schema is not None and "status" in body and body["status"] != old.get("status"):
@@ -53,7 +50,6 @@ class Schema:
         return self._more_causes(found, body, old)
 
     def embedded(self, body: Raw) -> Iterator[SchemaValue]:
-        """Yield the embedded resources in a body."""
         if self._uses_embedded:
             for nested in walk(body, self._structure):
                 if nested.structure.is_embedded and nested.path and isinstance(nested.value, dict):

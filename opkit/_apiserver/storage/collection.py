@@ -88,9 +88,7 @@ class Collection:
         return self._in_order(records, sorted(records), namespace, start)
 
     def all(self, namespace: str | None = None) -> Iterator[Record]:
-        """
-        Iterate over the current objects, sorted by namespace and name. Do not modify the collection while iterating.
-        """
+        """Iterate over the objects by namespace and name. Do not modify the collection meanwhile."""
         return self._in_order(self._records, self._keys, namespace, "")
 
     @staticmethod
@@ -123,7 +121,6 @@ class Collection:
         self._watchers.pop(watcher, None)
 
     def close_watchers(self) -> None:
-        """End all watches."""
         for watcher in tuple(self._watchers):
             watcher.close()
 

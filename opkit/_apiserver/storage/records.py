@@ -33,9 +33,7 @@ def decode(data: bytes) -> Any:
 
 @dataclasses.dataclass(frozen=True, slots=True, eq=False)
 class Record:
-    """
-    Hold one revision of a stored object. `data` is its JSON, without apiVersion and kind, starting with the metadata.
-    """
+    """Hold one revision of an object. `data` is its JSON, without apiVersion and kind, and with the metadata first."""
 
     namespace: str
     name: str

@@ -42,10 +42,7 @@ Subscriber = Callable[[Commit], None]
 
 
 class Storage:
-    """
-    Store the objects of all kinds. Each kind keeps `history_limit` changes, and each watch buffers `buffer_limit`
-    events.
-    """
+    """Store all kinds. Each keeps `history_limit` changes, and each watch buffers `buffer_limit` events."""
 
     def __init__(self, history_limit: int, buffer_limit: int) -> None:
         self.version = FIRST_VERSION
@@ -73,7 +70,6 @@ class Storage:
             self._collections[key] = Collection(self.version, *self._limits)
 
     def end_watches(self, key: Key) -> None:
-        """End the watches of a kind."""
         self._collections[key].close_watchers()
 
     def drop(self, key: Key) -> None:
@@ -81,9 +77,7 @@ class Storage:
         self._collections.pop(key).close_watchers()
 
     def commit(self, key: Key, body: Raw, previous: Record | None, stored_as: str = "") -> Record:
-        """
-        Store an object under a new resourceVersion and notify watchers. `previous` is the revision that it replaces.
-        """
+        """Store an object under a new resourceVersion in place of the revision `previous`, and notify watchers."""
         # Encode before incrementing, so that a rejected write uses up no version.
         record = Record.of(body, self.version + 1, stored_as)
         if len(record.data) > _MAX_BYTES:
@@ -112,9 +106,7 @@ class Storage:
         return last
 
     def restore(self, key: Key, record: Record) -> None:
-        """
-        Store an object from a state file under its saved resourceVersion, without running the simulated controllers.
-        """
+        """Store an object from a state file under its saved resourceVersion, without running the controllers."""
         # The old version breaks the order of the history, so the caller must compact afterwards.
         self._put(key, StoredChange("ADDED", record, None))
 

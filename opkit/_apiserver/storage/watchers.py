@@ -25,8 +25,6 @@ BufferedEvent = tuple[str, Record]
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Selection:
-    """Hold the namespace and the label, field and shard selectors of a list or watch request."""
-
     namespace: str | None = None
     labels: LabelSelector = dataclasses.field(default_factory=LabelSelector)
     fields: FieldSelector = dataclasses.field(default_factory=FieldSelector)
@@ -44,11 +42,9 @@ class Selection:
 
     @property
     def has_selectors(self) -> bool:
-        """Return whether there is a label, field or shard selector."""
         return bool(self.labels or self.fields or self.shards)
 
     def selects(self, record: Record) -> bool:
-        """Return whether a stored object matches the namespace and all selectors."""
         if self.namespace is not None and record.namespace != self.namespace:
             return False
         if self.labels and not self.labels.matches(record.labels):

@@ -51,8 +51,6 @@ _MAX_LENGTHS = {**fields.MAX_ITEMS, **fields.MAX_BYTES}
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class _CheckPlan:
-    """Hold the validation rules that apply to the fields of one built-in Go type."""
-
     values: tuple[tuple[str, bool, tuple[str, ...], Format | None], ...]
     below: tuple[tuple[str, str, str], ...]
     items: tuple[tuple[str, Format], ...]
@@ -65,9 +63,7 @@ class _CheckPlan:
 
 
 def check(type: str, value: Raw, at: str, found: Found) -> None:
-    """
-    Append the validation errors of a value of a built-in Go type to `found`. `at` is its field path, ending in a dot.
-    """
+    """Append the errors of a value of a built-in Go type to `found`. `at` is its field path, ending in a dot."""
     plan = _plan(type)
     if type in workloads.EFFECTIVE:
         value = workloads.EFFECTIVE[type](value)
@@ -149,7 +145,5 @@ def _is_required(type: str, field: Field) -> bool:
 
 
 def _is_checked(type: str) -> bool:
-    """
-    Return whether this module validates a Go type. Statuses are not validated, and ObjectMeta and CRDs are elsewhere.
-    """
+    """Exclude statuses, which are not validated, and ObjectMeta and CRDs, which are validated elsewhere."""
     return not type.endswith("Status") and not type.startswith(("meta.v1.ObjectMeta", "apiextensions."))

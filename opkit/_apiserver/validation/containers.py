@@ -45,7 +45,6 @@ _SOURCES = ("fieldRef", "resourceFieldRef", "configMapKeyRef", "secretKeyRef", "
 
 
 def _container(container: Raw, at: str, found: Found) -> None:
-    """Run the checks that apply to all types of containers."""
     for source in container.get("envFrom", ()):
         if "configMapRef" not in source and "secretRef" not in source:
             found.append(bad_value(f"{at}envFrom", "", "must specify one of: `configMapRef` or `secretRef`"))
@@ -88,7 +87,6 @@ def _check_mounts(container: Raw, at: str, found: Found) -> None:
 
 
 def _check_devices(container: Raw, at: str, found: Found) -> None:
-    """Check that block devices share no name or path with each other or with a mount."""
     devices = container.get("volumeDevices", ())
     for field, mount_field, phrase in (("name", "name", "exist"), ("devicePath", "mountPath", "exist as a path")):
         of_devices = [device[field] for device in devices]
@@ -215,7 +213,6 @@ def check_in_pod(container: Raw, spec: Raw, at: str, volumes: Mapping[str, Raw],
 
 
 def _check_probes(container: Raw, at: str, found: Found) -> None:
-    """Run the checks that are specific to liveness, startup and readiness probes."""
     for name in ("livenessProbe", "startupProbe"):
         probe: Any = container.get(name)
         if probe is not None and probe["successThreshold"] != 1:
@@ -249,7 +246,6 @@ def _check_volumes(container: Raw, at: str, volumes: Mapping[str, Raw], found: F
 
 
 def check_host_ports(containers: Iterable[Raw], at: str, found: Found) -> None:
-    """Check that no two containers use the same host port."""
     seen = set()
     for number, container in enumerate(containers):
         for index, port in enumerate(container.get("ports", ())):

@@ -35,12 +35,10 @@ def move_errors(found: Found, path: str, target: str) -> None:
 
 
 def check_format(value: Any, problems: formats.Format, at: str, found: Found) -> None:
-    """Append an invalid-value error for each problem of a value."""
     found += [bad_value(at, value, problem) for problem in problems(value)]
 
 
 def check_labels(labels: Mapping[str, str], at: str, found: Found) -> None:
-    """Validate the keys and values of labels."""
     found += [bad_value(at, value, problem) for value, problem in formats.labels(labels)]
 
 

@@ -18,9 +18,7 @@ _MANY_INDEXES = 100_000
 
 
 def _job(job: Raw, at: str, found: Found) -> None:
-    """
-    Validate a Job's selector. Job templates skip this check, because the selector is generated when the Job is created.
-    """
+    """Validate a Job's selector. Job templates have none yet, because it is generated when the Job is created."""
     spec = job["spec"]
     if spec.get("selector") is None:
         found.append(required(f"{at}spec.selector"))
@@ -63,7 +61,6 @@ def _job_spec(spec: Raw, at: str, found: Found) -> None:
 
 
 def _check_indexes(spec: Raw, at: str, found: Found) -> None:
-    """Check the limits of an indexed Job."""
     bounds = [
         ("parallelism", _MANY_INDEXES, " when completion mode is Indexed"),
         ("maxFailedIndexes", _MANY_INDEXES, ""),

@@ -19,7 +19,6 @@ _DELETION_COST = "controller.kubernetes.io/pod-deletion-cost"
 
 
 def _all_containers(spec: Raw, at: str) -> dict[str, Raw]:
-    """Return the regular, init and ephemeral containers of a Pod spec by path."""
     return {
         f"{at}{field}[{index}].": container
         for field in ("containers", "initContainers", "ephemeralContainers")
@@ -117,7 +116,6 @@ def _is_deletion_cost(text: str) -> bool:
 
 
 def check_template(template: Raw, at: str, found: Found) -> None:
-    """Validate a Pod template."""
     check_labels(template["metadata"].get("labels", {}), f"{at}labels", found)
     for key in template["metadata"].get("annotations", {}):
         found += [bad_value(f"{at}annotations", key, problem) for problem in key_problems(key.lower())]

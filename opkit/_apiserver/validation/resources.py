@@ -40,7 +40,6 @@ QUOTAS = (
 
 
 def is_quota(name: str) -> bool:
-    """Return whether a name is one of the standard resources of a ResourceQuota."""
     return name in QUOTAS or name.startswith(("hugepages-", "requests.hugepages-"))
 
 
@@ -58,7 +57,6 @@ def can_overcommit(name: str) -> bool:
 
 
 def any_name_problems(name: str) -> list[str]:
-    """Validate the name of a resource of any kind of object."""
     problems = key_problems(name)
     if not problems and "/" not in name and name != "storage" and not is_quota(name):
         problems.append("must be a standard resource type or fully qualified")
@@ -66,7 +64,6 @@ def any_name_problems(name: str) -> list[str]:
 
 
 def name_problems(name: str) -> list[str]:
-    """Validate the name of a container resource."""
     problems = any_name_problems(name)
     if "/" not in name and name not in _CONTAINER_RESOURCES and not name.startswith("hugepages-"):
         problems.append("must be a standard resource for containers")
@@ -76,7 +73,6 @@ def name_problems(name: str) -> list[str]:
 
 
 def check_amount(name: str, amount: str, at: str, found: Found) -> None:
-    """Validate the quantity of a resource."""
     check_format(amount, formats.not_negative_quantity, at, found)
     if (name in COUNTED or _is_extended(name)) and quantities.value(amount) % 10**9:
         found.append(bad_value(at, amount, "must be an integer"))
@@ -92,7 +88,6 @@ def _is_whole_pages(name: str, amount: str) -> bool:
 
 
 def check_requirements(resources: Raw, at: str, found: Found) -> None:
-    """Validate the requests and limits of a container or a Pod."""
     limits = resources.get("limits", {})
     requests = resources.get("requests", {})
     for part, amounts in (("limits", limits), ("requests", requests)):

@@ -38,8 +38,6 @@ class _Rule:
 
 @dataclasses.dataclass(frozen=True, slots=True, eq=False)
 class Webhook:
-    """Describe one entry of a webhook configuration."""
-
     name: str
     path: str
     is_mutating: bool
@@ -121,8 +119,6 @@ class Webhook:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Attributes:
-    """Describe a write, apart from its objects."""
-
     endpoint: Endpoint
     operation: str
     subresource: str

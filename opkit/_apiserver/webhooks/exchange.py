@@ -22,7 +22,6 @@ ADMIN: Raw = {"username": "admin", "uid": "admin", "groups": ["system:masters", 
 
 
 def service_account(namespace: str, name: str) -> Raw:
-    """Return the `userInfo` of a ServiceAccount."""
     groups = ["system:serviceaccounts", f"system:serviceaccounts:{namespace}", "system:authenticated"]
     return {"username": f"system:serviceaccount:{namespace}:{name}", "groups": groups}
 

@@ -16,9 +16,7 @@ from opkit._kubemodel import structure
 def apply(
     context: WriteContext, endpoint: Endpoint, name: str, namespace: str | None, body: Raw, options: Options
 ) -> tuple[Record, bool]:
-    """
-    Run a server-side apply, and return the stored object and whether it was created. Raises 409 on field conflicts.
-    """
+    """Return the object after a server-side apply, and whether it was created. Raises 409 on field conflicts."""
     check_subresource(endpoint, name, options)
     bodies.check_type(endpoint, body)
     with errors.converting_decode_errors(endpoint):

@@ -45,7 +45,6 @@ class Stamps:
         return str(uuid.UUID(int=self._rng.getrandbits(128), version=4))
 
     def name_suffix(self) -> str:
-        """Return a random suffix for `generateName`."""
         return "".join(self._rng.choice(_NAME_LETTERS) for _ in range(5))
 
 
@@ -99,7 +98,6 @@ class WriteContext:
         return record
 
     def records(self, endpoint: Endpoint, namespace: str | None = None) -> list[Record]:
-        """Return the stored objects of one kind, sorted by namespace and name."""
         return list(self.storage[endpoint.kind.key].all(namespace))
 
     def namespace(self, name: str) -> Record | None:

@@ -125,7 +125,6 @@ def _new_state(
     unknown: list[str],
     is_apply: bool,
 ) -> Raw:
-    """Return the defaulted and validated new object, with `meta` as its metadata."""
     _complete_metadata(context, endpoint, meta, namespace)
     new = {"metadata": meta, **bodies.without_metadata(endpoint.to_storage(body))}
     if endpoint.version.has_status:
@@ -143,7 +142,6 @@ def _new_state(
 
 
 def _complete_metadata(context: WriteContext, endpoint: Endpoint, meta: Raw, namespace: str | None) -> None:
-    """Set the server-managed metadata of a new object."""
     # Dropped silently: clients send them along when they copy an object.
     for field in (*metadata.SYSTEM_FIELDS, "managedFields"):
         meta.pop(field, None)

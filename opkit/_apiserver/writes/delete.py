@@ -19,9 +19,7 @@ _PROTECTED_NAMESPACES = frozenset({"default", "kube-public", "kube-system"})
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class DeleteResult:
-    """
-    Hold the result of a delete request. If `is_gone` is false, the object still exists and waits for its finalizers.
-    """
+    """Hold a deleted object. Unless `is_gone`, it still exists and waits for its finalizers."""
 
     record: Record
     is_gone: bool

@@ -34,7 +34,6 @@ def allocate(kind: Kind, body: Raw, old: Raw | None, taken: Container[int], dry_
 
 
 def _allocate_ports(kind: Kind, body: Raw, old: Raw | None, allocation: _Allocation) -> None:
-    """Give each of a Service's ports its node port."""
     spec = body["spec"]
     ports = spec.get("ports", ())
     is_automatic = spec["type"] == "NodePort" or spec["allocateLoadBalancerNodePorts"]

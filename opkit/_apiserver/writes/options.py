@@ -22,8 +22,6 @@ def _ignore_warning(warning: str) -> None:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Options:
-    """Store the options of a write request."""
-
     manager: str = "unknown"
     subresource: str = ""
     dry_run: bool = False
@@ -45,7 +43,6 @@ class Options:
         return {"fieldManager": self.manager, **({"dryRun": ["All"]} if self.dry_run else {})}
 
     def warn_about_finalizers(self, endpoint: Endpoint, new: Raw, old: Raw | None = None) -> None:
-        """Warn about new finalizers that are not domain-qualified."""
         if not endpoint.kind.is_builtin and "finalizers" in new:
             for warning in metadata.finalizer_warnings(new["finalizers"], (old or {}).get("finalizers") or ()):
                 self.warn(warning)
@@ -69,8 +66,6 @@ class Options:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class DeleteOptions:
-    """Store the options of a delete request."""
-
     uid: str | None = None
     version: str | None = None
     propagation: str | None = None
@@ -147,7 +142,6 @@ def check_dry_run(values: Any, verb: str = "Delete") -> bool:
 
 
 def bad_options(verb: str, *causes: Cause) -> ApiError:
-    """Return the 422 for invalid request options."""
     options = Kind(group="meta.k8s.io", plural="", kind=f"{verb}Options", versions=())
     return errors.invalid(options, "", causes)
 

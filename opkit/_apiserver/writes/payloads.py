@@ -20,9 +20,7 @@ _ESCAPE = re.compile(rb"\\\\|\\u(d[89a-f])")
 
 
 def decode(data: bytes, *, is_apply: bool = False) -> Any:
-    """
-    Parse the JSON request body that `SimulatedCluster` serialized. Raises 400 where kube-apiserver would reject it.
-    """
+    """Parse the JSON that `SimulatedCluster` has serialized. Raises 400 where kube-apiserver would reject it."""
     if not is_apply:
         return json.loads(data, parse_constant=_reject)
     check_escapes(data)
@@ -43,7 +41,6 @@ def _reject(constant: str) -> NoReturn:
 
 
 def check_size(size: int) -> None:
-    """Raise 413 if a request body has too many bytes."""
     if size > limits.BODY_BYTES:
         raise errors.too_large(f"Request entity too large: limit is {limits.BODY_BYTES}")
 
@@ -78,6 +75,5 @@ def _check_operations(operations: list[Any]) -> None:
 
 
 def go_kind(value: Any) -> str:
-    """Return the name of a JSON type in Go's error messages."""
     names = {bool: "bool", int: "number", float: "number", str: "string", list: "array", dict: "object"}
     return names[type(value)]

@@ -104,9 +104,7 @@ def _consume_disruption_budget(context: WriteContext, pod: Raw, dry_run: bool) -
 
 
 def _selects(budget: Raw, labels: Raw | None) -> bool:
-    """
-    Return whether a PodDisruptionBudget selects a Pod. An empty selector matches all Pods, and a missing one none.
-    """
+    """Match a PodDisruptionBudget with a Pod. An empty selector matches all Pods, and a missing one none."""
     selector = (budget.get("spec") or {}).get("selector")
     return selector is not None and LabelSelector.parse(selector).matches(labels)
 

@@ -56,7 +56,6 @@ def _patched(endpoint: Endpoint, document: Raw, change: Any, type: str) -> Raw:
 
 
 def check_subresource(endpoint: Endpoint, name: str, options: Options) -> None:
-    """Raise 404 if the requested subresource does not exist in this version."""
     if options.subresource:
         endpoint.require_subresource(options.subresource, name)
 
@@ -212,7 +211,6 @@ def _next_state(
     patched: Raw | None,
     is_apply: bool,
 ) -> Raw:
-    """Return the defaulted and validated object after the write."""
     given = endpoint.to_storage(body)
     found: list[Cause] = []
     if options.subresource:
@@ -276,9 +274,7 @@ def _pod_spec(old: Raw, given: Raw, subresource: str) -> Raw:
 
 
 def _with_body(endpoint: Endpoint, old: Raw, meta: Raw, given: Raw) -> Raw:
-    """
-    Return the object after a write to the main resource. If the kind has a status subresource, the old status is kept.
-    """
+    """Return the object after a write to the main resource, with the old status if that is a subresource."""
     new = {"metadata": meta, **bodies.without_metadata(given)}
     if endpoint.version.has_status:
         new.pop("status", None)
@@ -288,7 +284,6 @@ def _with_body(endpoint: Endpoint, old: Raw, meta: Raw, given: Raw) -> Raw:
 
 
 def _store_or_delete(context: WriteContext, endpoint: Endpoint, record: Record, new: Raw, options: Options) -> Record:
-    """Store the updated object, or delete it if its last finalizer was removed."""
     kind = endpoint.kind
     new = endpoint.stored_form(new)
     endpoint.prepare_response(new)
@@ -302,7 +297,6 @@ def _store_or_delete(context: WriteContext, endpoint: Endpoint, record: Record, 
 
 
 def _generation_fields(endpoint: Endpoint, body: Raw) -> Raw:
-    """Return the parts of an object whose changes increase the generation."""
     # Without the status subresource, a status write also increases the generation.
     ignored = ("metadata", "status") if endpoint.version.has_status else ("metadata",)
     counted = {key: value for key, value in body.items() if key not in ignored}
@@ -312,7 +306,6 @@ def _generation_fields(endpoint: Endpoint, body: Raw) -> Raw:
 
 
 def _is_finalized(kind: Kind, body: Raw) -> bool:
-    """Return whether a terminating object has no finalizers left."""
     meta = body["metadata"]
     if not meta.get("deletionTimestamp") or meta.get("finalizers"):
         return False

@@ -98,14 +98,11 @@ def tls_server_name(info: ConnectionInfo) -> str | None:
 
 
 def impersonation_headers(info: ConnectionInfo) -> tuple[tuple[str, str], ...]:
-    """
-    Return the `Impersonate-*` headers to send with each request, as (name, value) pairs in which a name can repeat.
-    """
+    """Return the `Impersonate-*` headers as (name, value) pairs, in which a name can repeat."""
     return info.impersonation if isinstance(info, ConnectionInfo) else ()
 
 
 def identity_headers(info: ConnectionInfo) -> list[tuple[str, str]]:
-    """Return the `Authorization` and `Impersonate-*` headers for these credentials."""
     return [*info.as_http_headers().items(), *impersonation_headers(info)]
 
 

@@ -81,7 +81,6 @@ class CredentialCache[T]:
 
     @property
     def value(self) -> T:
-        """Return the most recently loaded credentials."""
         if self._reading is None:
             raise CredentialsError("no credentials have been loaded yet")
         return self._reading.value
@@ -116,9 +115,7 @@ class CredentialCache[T]:
         self._must_check_files = True
 
     def renewed(self) -> T:
-        """
-        Return the credentials, first reloading them if they changed or expired. If reloading fails, keep the old ones.
-        """
+        """Return the credentials, reloaded if they changed or expired. If reloading fails, keep the old ones."""
         with self._lock:
             if self.is_due() and not self._try_load():
                 self._increase_backoff()

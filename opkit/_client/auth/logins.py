@@ -77,7 +77,6 @@ def _with_overrides(reading: LoadedCredentials[Infos]) -> LoadedCredentials[Info
 
 
 def read_service_account(trust_env: bool = False) -> LoadedCredentials[Infos]:
-    """Read the credentials of this pod's service account."""
     token, authority = SERVICE_ACCOUNT / "token", SERVICE_ACCOUNT / "ca.crt"
     server = _in_cluster_server()
     info = ConnectionInfo(

@@ -35,9 +35,7 @@ def checked_proxy(url: str, origin: str) -> str:
 
 
 def ignored_proxy_hint(info: ConnectionInfo, environment: Mapping[str, str]) -> str | None:
-    """
-    Return a hint for the log if `HTTPS_PROXY` or `HTTP_PROXY` covers this API server but opkit does not use the proxy.
-    """
+    """Return a hint if `HTTPS_PROXY` or `HTTP_PROXY` covers this API server, but opkit does not use the proxy."""
     if hasattr(info, "aiohttp_session") or info.proxy_url or info.trust_env:
         return None
     variable, host, port = _proxy_variable(info.server, environment)

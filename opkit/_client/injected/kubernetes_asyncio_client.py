@@ -26,8 +26,6 @@ _BUFFER_SIZE = 2**21
 
 
 def new_configuration(credentials: ClientCredentials) -> Any:
-    """Return a `kubernetes_asyncio` configuration that follows the operator's token."""
-
     async def refresh(copy: Any) -> None:
         set_token(copy, await credentials.refresh_async())
 
@@ -43,7 +41,6 @@ def new_configuration(credentials: ClientCredentials) -> Any:
 
 
 def new_client(credentials: ClientCredentials, on_write: OnWrite) -> Any:
-    """Return a `kubernetes_asyncio.client.ApiClient` for the running event loop."""
     # With the real configuration, the constructor would load the certificates for a session that is never used.
     api: Any = client.ApiClient(client.Configuration())
     api.rest_client.pool_manager.detach()

@@ -20,7 +20,6 @@ from opkit._crd.objects import as_json
 
 
 def new_configuration(credentials: ClientCredentials) -> Any:
-    """Return a `kubernetes` configuration that follows the operator's token."""
     configuration: Any = client.Configuration()
     configure(configuration, credentials)
     configuration.no_proxy = None
@@ -96,9 +95,7 @@ def _retries() -> Any:
 
 
 def _warnings(response: Any) -> list[str]:
-    """
-    Return the `Warning` headers of a `kubernetes` client response, whose structure differs between library versions.
-    """
+    """Return the `Warning` headers of a response, whose structure differs between library versions."""
     response = getattr(response, "response", None) or getattr(response, "urllib3_response", None) or response
     return [(response.headers or {}).get("Warning", "")]
 

@@ -17,8 +17,6 @@ def new_client(credentials: ClientCredentials, on_write: OnWrite) -> Any:
     """Return a `pykube.HTTPClient` that sends its requests with the operator's connection settings."""
 
     class Adapter(KubernetesHTTPAdapter):  # type: ignore[misc]  # pykube has no types
-        """Send pykube's requests with the operator's current credentials and connection settings."""
-
         poolmanager: Any
 
         def reconnect(self, info: ConnectionInfo) -> None:

@@ -31,8 +31,6 @@ _CONNECTIONS = frozenset({"attach", "exec", "portforward", "proxy"})
 
 @dataclasses.dataclass(eq=False, slots=True)
 class ClientWrite:
-    """Describe one API write that a handler made through an injected client."""
-
     verb: str
     resource: Resource
     namespace: str | None
@@ -64,9 +62,7 @@ def send_and_report_write(
     status_of: Callable[[Any], int],
     content_of: Callable[[Any], str | bytes],
 ) -> Any:
-    """
-    Call `send` and return its response. If the request is a write that the server does not reject, call `on_write`.
-    """
+    """Return the response of `send`, and call `on_write` for a write that the server does not reject."""
     if write is None:
         return send()
     status = 0

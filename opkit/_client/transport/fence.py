@@ -17,5 +17,4 @@ _REVIEW_GROUPS = ("/apis/authentication.k8s.io/", "/apis/authorization.k8s.io/")
 
 
 def is_write(method: str, path: str = "") -> bool:
-    """Return whether a request can change cluster state."""
     return method.upper() not in _READS and not any(questions in path for questions in _REVIEW_GROUPS)

@@ -266,11 +266,9 @@ class Shared:
         self.indexers = _Indexers()
 
     def add_indices(self, found: Iterable[Registered]) -> None:
-        """Create an empty index for each index handler."""
         self.indexers.ensure(one.handler for one in found if one.kind == "index")
 
     def clear_indices(self) -> None:
-        """Empty the indices in place."""
         for indexer in self.indexers.values():
             vars(indexer.index).update(vars(type(indexer.index)()))
 
@@ -430,7 +428,6 @@ class Engine:
         namespaces: Collection[str],
         hooks: Hooks,
     ) -> list[asyncio.Task[Any]]:
-        """Start kopf and return its root tasks."""
         shared, loop = self._shared, asyncio.get_running_loop()
         vars(patching)["patch_obj"] = _patch_status_first
         vars(watching)["continuous_watch"] = _wrapped_watch

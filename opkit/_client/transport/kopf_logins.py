@@ -78,7 +78,5 @@ def _in_utc(stamp: datetime.datetime) -> datetime.datetime:
 
 
 def _without_expiration(infos: Iterable[Any]) -> Infos:
-    """
-    Return the credentials without their `expiration`, so that unchanged credentials compare equal after a new login.
-    """
+    """Drop each `expiration`, so that unchanged credentials compare equal after a new login."""
     return tuple(dataclasses.replace(info, expiration=None) for info in infos)

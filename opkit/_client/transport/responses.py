@@ -60,7 +60,6 @@ def _retry_after(headers: Mapping[str, str]) -> float | None:
 
 
 def error_message(error: BaseException) -> str:
-    """Return an error's message, or its class name if the message is empty."""
     # Some aiohttp errors add empty fields to `str()`, so prefer `message`.
     message = getattr(error, "message", None)
     return (message if isinstance(message, str) else str(error)).strip() or type(error).__name__
@@ -76,16 +75,13 @@ def unreadable_response_error(error: Exception, request: str) -> ApiError:
 
 
 class ServerWarnings:
-    """
-    Log each distinct API server warning once. Thread-safe, because handlers' `kubernetes` and pykube clients share it.
-    """
+    """Log each distinct warning once. Thread-safe, because handlers' `kubernetes` and pykube clients share it."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._logged: BoundedDict[str, None] = BoundedDict(_MAX_REMEMBERED_WARNINGS)
 
     def log(self, headers: Iterable[str]) -> None:
-        """Log the new warnings among the values of a response's `Warning` headers."""
         for header in headers:
             for quoted in _WARNING.findall(header):
                 if self._is_new(text := re.sub(r"\\(.)", r"\1", quoted[:_MAX_WARNING_LENGTH])):

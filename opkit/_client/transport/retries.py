@@ -36,7 +36,6 @@ def is_unparsable(error: ApiError) -> bool:
 
 
 def is_denied_by_admission(error: ApiError) -> bool:
-    """Return whether an admission webhook or policy has denied a request."""
     return error.status < 500 and re.search("denied (the )?request", error.message) is not None
 
 
@@ -60,9 +59,7 @@ def is_transient(error: ApiError) -> bool:
 
 
 def is_version_on_create(error: ApiError) -> bool:
-    """
-    Return whether a server-side apply failed because its body has a resourceVersion but the object does not exist.
-    """
+    """Return whether an apply failed because its body has a resourceVersion, but the object does not exist."""
     return error.status == 500 and "resourceVersion should not be set on objects to be created" in error.message
 
 

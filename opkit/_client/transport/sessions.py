@@ -23,8 +23,6 @@ logger = get_logger("opkit.cluster")
 
 @dataclasses.dataclass(frozen=True, slots=True, eq=False)
 class Session:
-    """Store the connection pool for one set of credentials."""
-
     host: str
     info: ConnectionInfo
     transport: Transport
@@ -34,10 +32,7 @@ class HttpSessions:
     """Track the current HTTP sessions, in order of priority, and the replaced sessions that are still open."""
 
     def __init__(self, fence: Fence | None = None, connect: float | None = None) -> None:
-        """
-        Start without HTTP sessions. `fence` is the leadership check before writes, and `connect` the connection timeout
-        in seconds.
-        """
+        """Start empty. `fence` is the leadership check before writes, and `connect` a timeout in seconds."""
         self._fence = fence
         self._connect = connect
         self.current: tuple[Session, ...] = ()
@@ -48,9 +43,7 @@ class HttpSessions:
         self.current = tuple(Session(_host(info), info, _transport(info, self._connect, self._fence)) for info in infos)
 
     def switch(self, infos: Infos) -> None:
-        """
-        Replace the HTTP sessions with ones that use new credentials. If those are unusable, keep the current sessions.
-        """
+        """Replace the HTTP sessions with ones for new credentials, unless those are unusable."""
         before = self.current
         try:
             self.open(infos)
@@ -60,7 +53,6 @@ class HttpSessions:
             self.retired += before
 
     async def sweep(self) -> None:
-        """Close the replaced HTTP sessions that have no request in progress."""
         over = [session for session in self.retired if session.transport.is_idle]
         self.retired = [session for session in self.retired if session not in over]
         for session in over:
@@ -117,9 +109,7 @@ def _tls(info: ConnectionInfo) -> ssl.SSLContext | None:
 
 
 def _invalid_tls_part(info: ConnectionInfo) -> str:
-    """
-    Return a phrase that names the invalid part of the TLS credentials: the CA, or else the client certificate and key.
-    """
+    """Return a phrase that names the CA if that is invalid, or else the client certificate and key."""
     try:
         tls_context(
             dataclasses.replace(
@@ -148,9 +138,7 @@ class LiveCredentials:
         return None if self._cache.is_due() else _first_for_injected_client(self._cache.value)
 
     def current(self) -> ConnectionInfo:
-        """
-        Return the current credentials. Raises `CredentialsError` if login handlers returned only aiohttp sessions.
-        """
+        """Return the credentials. Raises `CredentialsError` if login handlers returned only aiohttp sessions."""
         return _first_for_injected_client(
             self._cache.renewed() if self._may_wait() and self._cache.is_due() else self._cache.value
         )

@@ -118,8 +118,6 @@ def send_now(connection: Connection, request: Request) -> Response:
 
 
 class _Exchange:
-    """Carry one request to the simulated API server, and keep its response."""
-
     response: Response
 
     def __init__(self, connection: Connection, request: Request) -> None:

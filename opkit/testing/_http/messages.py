@@ -103,7 +103,6 @@ class Response:
 
     @classmethod
     def of(cls, error: ApiError) -> Response:
-        """Return the response that reports an error."""
         response = cls(error.status, json.dumps(errors.status_of(error)).encode())
         if error.retry_after is not None:
             response.headers["Retry-After"] = str(int(error.retry_after))

@@ -56,7 +56,6 @@ class Destination:
     """The requests that were sent during an import, each with its source line."""
 
     def takes(self, url: str) -> bool:
-        """Return whether a request for this URL goes to the simulated cluster."""
         return self.takes_all or (address := _address(url)) == _address(SERVER) or address in _developers_servers()
 
     def send_blocking(
@@ -114,7 +113,6 @@ def reading_during_import(store: ClusterStore | None) -> contextlib.AbstractCont
 
 
 def current_destination() -> Destination | None:
-    """Return the destination of the handlers that are running, if any."""
     return _stack[-1] if _stack else None
 
 

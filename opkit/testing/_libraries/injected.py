@@ -13,8 +13,6 @@ _INFO = ConnectionInfo(server=SERVER, default_namespace="default")
 
 
 class _Credentials:
-    """Provide credentials that never change."""
-
     def current(self) -> ConnectionInfo:
         return _INFO
 

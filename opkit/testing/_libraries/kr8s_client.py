@@ -207,8 +207,6 @@ class _Body(httpx.AsyncByteStream):
 
 
 class _Simulated(httpx.AsyncBaseTransport):
-    """Send requests to the simulated cluster."""
-
     def __init__(self, destination: Destination) -> None:
         self._destination = destination
 

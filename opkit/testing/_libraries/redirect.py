@@ -44,7 +44,6 @@ class Redirect:
         self._patches: _Patches | None = None
 
     def restart(self) -> None:
-        """Forget the library defaults that the handlers have set."""
         self._defaults.clear()
         if self._patches is not None:
             self._patches.reset_defaults()
@@ -125,7 +124,6 @@ class _Patches:
         self._stack.callback(keep)
 
     def reset_defaults(self) -> None:
-        """Give the handlers the default instances of a new process."""
         for (owner, name), initial in self._initial.items():
             setattr(owner, name, initial())
 

@@ -16,8 +16,6 @@ from opkit.testing._usage import Attributes
 
 
 class Authorizer:
-    """Authorize the requests of all operator processes in one simulated cluster."""
-
     def __init__(self, roles: GeneratedRoles, store: ClusterStore) -> None:
         self._roles = roles
         self._store = store
@@ -59,7 +57,6 @@ class Authorizer:
         return None
 
     def _creates_object(self, request: Attributes, body: object) -> bool:
-        """Return whether a request is an apply that creates its object."""
         kind = self._store.kind_at((request.group, request.plural)) if request.verb == "apply" else None
         if kind is None or not kind.served_versions:
             return False
@@ -91,7 +88,6 @@ def _forbidden(request: Attributes, installation: Installation) -> ApiError:
 
 
 def _describe(request: Attributes) -> str:
-    """Return a request's verb, resource, name and namespace."""
     name = f' "{request.name}"' if request.name else ""
     scope = f"in the namespace {request.namespace}" if request.namespace else "at the cluster scope"
     return f"{request.verb} {rbac_name(request.group, request.resource)}{name} {scope}"

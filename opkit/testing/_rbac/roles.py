@@ -70,7 +70,6 @@ class GeneratedRoles:
         return self._rules if self.installation_for(request) is self.installation else self._production_rules
 
     def is_namespaced(self, request: Attributes) -> bool:
-        """Return whether `opkit generate` takes a request's resource to be namespaced."""
         return self._kinds().named(request.group, request.plural).namespaced
 
     def _read_new_crds(self) -> bool:

@@ -31,8 +31,6 @@ class Kind(enum.Enum):
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Origin:
-    """Describe the code that has created a future or a task."""
-
     module: str = "opkit"
     """The innermost module outside asyncio."""
     is_framework: bool = True
@@ -52,7 +50,6 @@ class Recorded(asyncio.Future[Any]):
     process: object = None
 
     def record(self, number: int, creator: FrameType) -> None:
-        """Store where and when the future was created."""
         frames = _frames_in_loop(creator)
         self.number = number
         self.process = current_process.get()
@@ -84,7 +81,6 @@ class RecordedTask(Recorded, NumberedTask):
         super().__init__(number, coroutine, **options)
 
     def add_socket_watch(self, handle: asyncio.Handle, caller: FrameType) -> None:
-        """Record which module has added a reader or writer for this task."""
         self.socket_watches = {known: module for known, module in self.socket_watches.items() if not known.cancelled()}
         self.socket_watches[handle] = _origin_of(_frames_in_loop(caller), self).module
 
@@ -142,8 +138,6 @@ def _kind_of(frames: Sequence[FrameType], origin: Origin) -> Kind:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Wait:
-    """Describe an unfinished future that a task awaits."""
-
     future: asyncio.Future[Any]
     kind: Kind
     origin: Origin

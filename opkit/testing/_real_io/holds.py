@@ -30,8 +30,6 @@ _TIMEOUTS_PER_CALL = 10
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Hold:
-    """Describe a reason for which the clock stands still."""
-
     key: object
     """What identifies the reason while it lasts."""
     seconds: float
@@ -115,7 +113,6 @@ class Holds:
         return current
 
     def is_over(self, hold: Hold) -> bool:
-        """Return whether a hold has used up its period."""
         since = self._since[hold.key]
         if hold.is_renewed:
             since = max(since, min(self._last_event, since + self._timeout))

@@ -254,7 +254,6 @@ class RealIOLoop(VirtualLoop, asyncio.SelectorEventLoop):
         return calls, background
 
     def _holds_for(self, calls: dict[int, list[Wait]], background: list[Wait]) -> list[Hold]:
-        """Return the reasons for which the clock must stand still."""
         jobs = list(self._job_holds())
         real_waits = [wait for waits in calls.values() for wait in waits if wait.kind is Kind.REAL]
         self.has_overlapped |= len(real_waits) + len(jobs) > 1

@@ -41,8 +41,6 @@ class _Socket(NamedTuple):
 
 
 class Resources:
-    """Track what the current process of one event loop has opened and started."""
-
     def __init__(
         self, next_number: Callable[[], int], is_dead: Callable[[], bool], remote_hosts: set[str], pools: ThreadPools
     ) -> None:
@@ -80,7 +78,6 @@ class Resources:
                 self._is_tracking = False
 
     def find_connections(self) -> None:
-        """Record the sockets that have been opened, and their hosts."""
         if not self._is_tracking:
             return
         self._sockets = _open_sockets() - self._foreign

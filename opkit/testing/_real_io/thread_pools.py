@@ -104,7 +104,6 @@ class ThreadPools:
             self._submitter = None
 
     def is_submitting(self) -> bool:
-        """Return whether the caller is a pool that is taking a job."""
         return self._submitter is threading.current_thread()
 
     def is_queued(self, job: Job) -> bool:
@@ -115,11 +114,9 @@ class ThreadPools:
         return list(self._started.values()).count(pool) >= pool._max_workers
 
     def is_shut_down(self, pool: ThreadPoolExecutor) -> bool:
-        """Return whether a pool takes no more work from the calling process."""
         return self.current(pool)._shutdown
 
     def has_jobs(self, pool: ThreadPoolExecutor) -> bool:
-        """Return whether a job of this loop is running or queued in a pool."""
         return pool in list(self._jobs.values())
 
     def release(self) -> None:

@@ -145,7 +145,6 @@ class ReconcileTracker(Observer):
         self._seen[uid, controller] = max(self._seen.get((uid, controller), 0), _generation(body))
 
     def missing(self, store: ClusterStore, plan: Plan) -> Iterator[str]:
-        """Yield a message for each object that was not reconciled after its last change."""
         for one in plan.resources:
             for found in one.resource.select(store.resources())[:1]:
                 endpoint = endpoint_of(store, found)
@@ -167,9 +166,7 @@ class ReconcileTracker(Observer):
 
 
 def _generation(body: Raw) -> int:
-    """
-    Return an object's `metadata.generation`, or 0 if its kind has none, so that any one reconcile counts as up to date.
-    """
+    """Return 0 for a kind without a generation, so that any one reconcile counts as up to date."""
     return metadata(body).get("generation") or 0
 
 
@@ -197,9 +194,7 @@ _NO_ELECTION = (
 
 
 def _with_election(registry: Registry) -> Registry:
-    """
-    Return a copy of the registered handlers plus a final startup handler that turns leader election on if it is off.
-    """
+    """Return a copy of the registry with a final startup handler that turns leader election on if it is off."""
 
     async def elect_a_leader(settings: Settings) -> None:
         election = settings.leader_election
@@ -304,9 +299,7 @@ class ReplicaGroup(Harness):
         return replica
 
     def _seed_of(self, what: str) -> int:
-        """
-        Derive a random seed from the group's seed and a replica's name, so that the replicas do not act in lockstep.
-        """
+        """Derive a seed from the group's seed and a replica's name, so that the replicas do not act in lockstep."""
         return random.Random(f"{self.seed} {what}").getrandbits(32)
 
     def _new_process(self, replica: Replica) -> Process:
@@ -465,7 +458,6 @@ class ReplicaGroup(Harness):
         return next((pending_work for one in self._replicas if (pending_work := one.pending_work(ignoring))), "")
 
     def _has_unowned_shards(self) -> bool:
-        """Return whether any shard has no replica that owns it."""
         shares = [counts for one in self._replicas if one.is_leader and (counts := one.operator.slots()) is not None]
         held: collections.Counter[str] = collections.Counter()
         for counts in shares:
@@ -474,7 +466,6 @@ class ReplicaGroup(Harness):
 
     @property
     def _shard_count(self) -> int:
-        """Return the total number of shards."""
         scope = self._replicas[0].operator.settings.leader_election.sharding or Shards()
         return scope.count if isinstance(scope, Shards) else 0
 
@@ -483,9 +474,7 @@ class ReplicaGroup(Harness):
         return min(self._timeline.next(), *(replica.due() for replica in self._replicas))
 
     def _run_until(self, when: float, should_stop: Callable[[], bool] = lambda: False) -> None:
-        """
-        Process network messages and replica tasks in time order, until virtual time `when` or until `should_stop()`.
-        """
+        """Process messages and replica tasks in time order, until virtual time `when` or until `should_stop()`."""
 
         def run() -> None:
             timeline, replicas = self._timeline, self._replicas
@@ -536,10 +525,7 @@ class ReplicaGroup(Harness):
         return leftovers
 
     def _stop_all(self) -> list[str]:
-        """
-        Gracefully stop the replicas that can reach the API server, and return the names of the tasks that they left
-        running.
-        """
+        """Gracefully stop the replicas that can reach the API server, and return the names of their leftover tasks."""
         within = self._settings.shutdown.grace + _STOPPING
         running = [one for one in self._replicas if one.is_running and not one.is_stuck and not self.api.is_down]
         for replica in running:
@@ -549,10 +535,7 @@ class ReplicaGroup(Harness):
 
     @contextlib.contextmanager
     def _running(self) -> Iterator[None]:
-        """
-        Wrap a block in which replicas run: forbid `time.sleep`, and afterwards raise any error from outside handler
-        calls.
-        """
+        """Forbid `time.sleep` in a block that runs replicas, and then raise any error from outside handler calls."""
         for replica in self._replicas:
             replica.invalidate_due()
         with self._guarded():

@@ -39,9 +39,7 @@ from opkit.testing._usage import REQUESTS
 
 
 class Timeline:
-    """
-    Schedule the simulated network's callbacks on the clock that all replicas share, in virtual seconds since the start.
-    """
+    """Schedule the network's callbacks on the clock that all replicas share, in virtual seconds since the start."""
 
     def __init__(self) -> None:
         self.now = 0.0
@@ -57,7 +55,6 @@ class Timeline:
         return self._due[0][0] if self._due else math.inf
 
     def run_next(self) -> None:
-        """Advance the virtual clock to the next scheduled callback, and run that callback."""
         when, _, callback = heapq.heappop(self._due)
         self.now = max(self.now, when)
         callback()
@@ -74,10 +71,7 @@ RESET = _SHORTEST
 
 
 class Network:
-    """
-    Choose the latencies of simulated network messages, and count those in flight. Without a random generator, the
-    latency is constant.
-    """
+    """Choose the latencies of messages, which are constant without a random generator, and count those in flight."""
 
     def __init__(self, timeline: Timeline, rng: random.Random | None) -> None:
         self.timeline = timeline
@@ -85,7 +79,6 @@ class Network:
         self._rng = rng
 
     def latency(self) -> float:
-        """Return the latency of the next message, in seconds."""
         if self._rng is None:
             return _USUAL
         if self._rng.random() < _SLOW:
@@ -139,10 +132,7 @@ class Channel:
         self._timeline.after(seconds, end)
 
     def drop_blocked(self) -> None:
-        """
-        Drop the messages blocked by a network partition instead of resending them, because the sender was paused or
-        killed.
-        """
+        """Stop resending the messages that a partition blocks, because the sender was paused or killed."""
         self.retransmits = False
         self._held.clear()
 
@@ -161,8 +151,6 @@ Pump = Callable[[], None]
 
 @dataclasses.dataclass(slots=True, eq=False)
 class Message:
-    """Represent one API request in flight on the simulated network."""
-
     request: ApiRequest
     begin: Callable[[Fault], Exchange[Any]]
     """The callback that prepares the execution of the request in the API server."""
@@ -176,10 +164,7 @@ class Message:
 
 
 class SimulatedApiServer:
-    """
-    Simulate an API server that can be down. With a random generator, some requests hang during an outage instead of
-    failing.
-    """
+    """Simulate an API server that can be down. With a random generator, some requests then hang instead of failing."""
 
     def __init__(self, timeline: Timeline, faults: FaultPlan, rng: random.Random | None) -> None:
         self._timeline = timeline
@@ -259,8 +244,6 @@ class SimulatedApiServer:
 
 
 class WatchFeed:
-    """Send the events of one watch to its client, in order."""
-
     def __init__(self, send: Callable[[Any], None], forget: Callable[[WatchFeed], None]) -> None:
         self.send = send
         """The callback that sends events or an error to the watch's client. Sending `None` ends the watch."""
@@ -269,10 +252,7 @@ class WatchFeed:
         self._watchers: Sequence[Watcher] = ()
 
     def open(self, watchers: Sequence[Watcher]) -> None:
-        """
-        Attach the subscriptions to the object store that produce this watch's events. They are closed when the watch
-        closes.
-        """
+        """Attach the store's watchers that produce this watch's events. They are closed with the watch."""
         self._watchers = watchers
         if self.is_closed:  # the client has already disconnected
             self._end_watchers()
@@ -488,9 +468,7 @@ class NetworkConnection(ProcessConnection):
 
 
 class _Inbox:
-    """
-    Deliver one watch's events to the client in the order in which they were sent, whatever their network latencies.
-    """
+    """Deliver one watch's events in the order in which they were sent, whatever their latencies."""
 
     def __init__(self, reply: Callable[[Callable[[], None]], None]) -> None:
         self._reply = reply
@@ -508,10 +486,7 @@ class _Inbox:
         self._wakeup.wake()
 
     async def next(self, timeout: float | None) -> Any:
-        """
-        Wait for the watch's next events, or return `None` when it ends. Raises `ApiError` for a server error or a
-        timeout.
-        """
+        """Return the next events, or `None` when the watch ends. Raises `ApiError` for a server error or a timeout."""
         while not self._arrived:
             if not await self._wakeup.wait(timeout):
                 raise ApiError.of(0, message="the watch received no data within its inactivity timeout")

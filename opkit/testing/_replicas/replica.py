@@ -34,10 +34,7 @@ class Replica:
         make_process: Callable[[Replica], Process],
         running: Callable[[], contextlib.AbstractContextManager[None]],
     ) -> None:
-        """
-        Start the replica's simulated process. `running` returns a context manager to enter whenever its handlers may
-        run.
-        """
+        """Start the process. `running` returns a context manager to enter whenever its handlers may run."""
         self.name = name
         self.loop = loop
         self.requests, self.replies = Channel(network), Channel(network)
@@ -273,14 +270,10 @@ class Replica:
         self._recorder.replica = ""
 
     def _now(self) -> float:
-        """Return the time on the replica's clock."""
         return self._local_base + (self._timeline.now - self._shared_base) * self._rate
 
     def invalidate_due(self) -> None:
-        """
-        Discard the cached result of `due`, because a fault or a test action may have changed when the replica next has
-        work.
-        """
+        """Discard the cached result of `due`, which a fault or a test action may have changed."""
         self._due = None
 
     def due(self) -> float:
@@ -306,7 +299,6 @@ class Replica:
         return self._shared_base + (time - self._local_base) / self._rate
 
     def run_due_work(self) -> None:
-        """Run the tasks and timers that are due in the replica's event loop."""
         until, timer = self._now(), self.loop.next_timer()
         if timer is not None and self._to_shared_time(timer) <= self._timeline.now:
             until = max(until, timer)  # run the timer despite rounding between the two clocks

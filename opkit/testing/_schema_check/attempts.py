@@ -181,7 +181,6 @@ class Attempts:
 
 
 def _delete(trial: Trial, handle: Handle, before: Result) -> list[Problem]:
-    """Delete an object, and return the problems."""
     if not (deleted := trial.delete(handle)):
         return []
     if deleted.key not in deleted.state:
@@ -281,5 +280,4 @@ class _EditCheck:
 
 
 def _is_undo_declined(original: Result, undone: Result) -> bool:
-    """Return whether the operator declines to take back an edit, without crashing."""
     return not undone.error and bool(undone.decline_reason or undone.turned_false(original))

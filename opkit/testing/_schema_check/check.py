@@ -200,7 +200,6 @@ def _try_example(new_trial: NewTrial, example: Raw, subject: str, has_only_webho
 
 
 def _decline_reason(creation: Creation) -> str:
-    """Return why the operator has declined a new object, or "" if it has accepted it."""
     result = creation.result
     if stated_reason := result.missing.text if result.missing else result.decline_reason:
         return stated_reason

@@ -38,7 +38,6 @@ class Finding(NamedTuple):
 
 
 def causes(findings: Sequence[Finding]) -> set[tuple[str, object]]:
-    """Return the causes of the findings that are not notes."""
     return {finding.cause for finding in findings if not finding.is_note}
 
 

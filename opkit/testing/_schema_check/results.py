@@ -83,7 +83,6 @@ def judge(calls: Sequence[Call], logged: Sequence[BaseException]) -> tuple[Probl
 
 
 def _returned_failure(call: Call) -> bool:
-    """Return whether the handler returned `opkit.failure(...)`."""
     return call.result is not None and not call.result.ok
 
 

@@ -77,7 +77,6 @@ class Schedule:
                 self.irregular_kinds.add(kind)
 
     def times_by_kind(self, ticks: Sequence[Tick]) -> dict[str, list[float]]:
-        """Return the times at which each kind had a run or a rotation."""
         times = collections.defaultdict(list)
         for tick in ticks:
             rotated_kinds = {key.kind for key in tick.updated} - self.run_paths.keys()
@@ -126,7 +125,6 @@ class Schedule:
 
 
 def owners_of(fields: Fields) -> Mapping[str, str]:
-    """Return the kind of each owner of an object, by the owner's name."""
     references = ("metadata", "ownerReferences")
     return {path[2]: value for path, value in fields.items() if path[:2] == references and path[3:] == ("kind",)}
 

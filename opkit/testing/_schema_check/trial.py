@@ -54,8 +54,6 @@ _JUMPS = tuple(60.0 * 2**exponent for exponent in range(16))
 
 
 class Timing(NamedTuple):
-    """Say how long a trial waits after each change."""
-
     is_thorough: bool
     schedule: Schedule
 
@@ -347,7 +345,6 @@ def _watch_ticks(op: Harness, step: Callable[[], bool], read: Callable[[], State
 
 
 def _uids_of(op: Harness) -> dict[Key, str]:
-    """Return the UID of each object in the cluster."""
     records = op.store.all_records()
     return {Key(kind.kind, record.namespace, record.name, kind.group): record.uid for kind, record in records}
 

@@ -255,7 +255,6 @@ def _is_in_sibling(manifest: Raw, path: Path, value: Any) -> bool:
 
 
 def value_at(value: Any, path: Path) -> Any:
-    """Return the value at a path, or `MISSING`."""
     try:
         return functools.reduce(lambda parent, key: parent[key], path, value)
     except LookupError, TypeError:

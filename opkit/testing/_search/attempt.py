@@ -56,8 +56,6 @@ class _Watches(faults.FaultPlan):
 
 
 class _LastError(logging.Handler):
-    """Keep the last warning or error that the operator has logged."""
-
     text = "none was logged"
 
     def emit(self, record: logging.LogRecord) -> None:
@@ -158,7 +156,6 @@ class Attempt(Hooks):
         return self._kept
 
     def end_killed(self) -> None:
-        """End the tasks and threads of the killed process, if there is one."""
         if self._killed:
             self._controls.unwind(self._killed.pop())
 
@@ -183,7 +180,6 @@ class Attempt(Hooks):
         return call.run()
 
     def _end_write_loop(self, request: ApiRequest) -> None:
-        """Let the watches catch up if the operator keeps repeating a write."""
         write = (self._controls.loop.time(), describe_request(request, True))
         self._writes[write] += 1
         if self._writes[write] > _LOOPS:

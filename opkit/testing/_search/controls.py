@@ -22,8 +22,6 @@ RECOVERY_TIME = 600.0
 
 
 class Controls:
-    """Give the search access to an injector, beyond the methods that a test has."""
-
     def __init__(self, injector: FakeEventInjector) -> None:
         self.injector = injector
         self.store = injector.store
@@ -42,7 +40,6 @@ class Controls:
         self.injector._hooks = hooks
 
     def use_faults(self, faults: FaultPlan) -> None:
-        """Give the operator's next process these faults."""
         self.injector._faults = faults
 
     def set_clock_ahead(self, seconds: float) -> None:

@@ -12,8 +12,6 @@ from opkit.testing._search.tracer import Position
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Comparison:
-    """Hold the result of comparing an attempt's cluster with the expected one."""
-
     wrong: Sequence[Difference] = ()
     is_ahead: bool = False
     """Whether the operator is further than the test expects, because it was called more often."""

@@ -22,8 +22,6 @@ _NAMED = 3
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class RequestFault:
-    """Describe a fault at one API request."""
-
     effect: Effect
     point: Point
     missed_round = None

@@ -49,7 +49,6 @@ class MissedState:
 
     @property
     def deleted(self) -> list[Key]:
-        """Return the objects that the test deletes in the next round."""
         return [change.deletes for change in self.next_round.changes if change.deletes is not None]
 
     @property

@@ -47,8 +47,6 @@ _SETTINGS = pytest.StashKey[Any]()
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Options:
-    """Hold the arguments of the marker."""
-
     ignore: Collection[str] = ()
     limit: int = DEFAULT_LIMIT
 

@@ -31,8 +31,6 @@ _CALLS_AHEAD = 20
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Change:
-    """Describe one of the test's changes."""
-
     text: str
     where: str
     deletes: Key | None
@@ -93,8 +91,6 @@ class Point:
 
 @dataclasses.dataclass(slots=True)
 class Recording:
-    """Hold what happened to one injector."""
-
     rounds: list[Round] = dataclasses.field(default_factory=list)
     points: list[Point] = dataclasses.field(default_factory=list)
     calls: list[Call] = dataclasses.field(default_factory=list)
@@ -111,8 +107,6 @@ class Recording:
 
 
 class RecordingHooks(Hooks):
-    """Run a test as usual, and fill `recording`."""
-
     def __init__(self, tracer: Tracer) -> None:
         self._tracer = tracer
         self._controls = tracer.controls

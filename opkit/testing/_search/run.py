@@ -47,7 +47,6 @@ class Run:
         self._kept = kept
 
     def make(self, code: HandlerModules, *args: Any, **options: Any) -> FakeEventInjector:
-        """Create an injector for the `event_injector` fixture."""
         code.clock.start += datetime.timedelta(seconds=self._tracing.delay)
         if self._tracing.is_rerun and not self.tracers and (code.has_imported_modules or self._tracing.delay):
             code.restart(self._kept)  # they still have the state of the previous run, or the time of their import
@@ -135,7 +134,6 @@ class Run:
 
     @property
     def has_concurrent_real_work(self) -> bool:
-        """Return whether handlers have waited for several real things at once."""
         loops = [tracer.controls.real_io for tracer in self.tracers]
         return any(loop.has_overlapped for loop in loops if loop is not None)
 

@@ -45,8 +45,6 @@ class NotSearched(Exception):
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Finding:
-    """Describe a failed attempt."""
-
     name: str
     fault: str
     problems: Sequence[str]
@@ -70,8 +68,6 @@ Outcome = Finding | Skip | None
 
 @dataclasses.dataclass(slots=True)
 class Result:
-    """Hold the outcome of a search."""
-
     attempts: int = 0
     findings: list[Finding] = dataclasses.field(default_factory=list)
     skipped: list[Skip] = dataclasses.field(default_factory=list)
@@ -91,8 +87,6 @@ class Result:
 
 
 class Search:
-    """Search for the faults with which one test fails."""
-
     def __init__(self, execute: Callable[[Run], None], ignore: Collection[str], kept: Collection[str]) -> None:
         """Create a search. `execute` runs the test with fresh fixtures, and sets the run's `error`."""
         self._execute = execute

@@ -35,8 +35,6 @@ class Rule(enum.Enum):
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Skip:
-    """Name the rule that skips an attempt, and what has made it apply."""
-
     rule: Rule
     evidence: str
 

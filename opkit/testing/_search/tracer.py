@@ -28,7 +28,6 @@ class View:
     """Show a test everything as it is."""
 
     def observe[T](self, name: str, value: T) -> T:
-        """Return what the test gets for a value that it has read."""
         return value
 
     def step(self, tracer: Tracer) -> contextlib.AbstractContextManager[None]:
@@ -38,8 +37,6 @@ class View:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Tracing:
-    """Hold the options of a `Tracer`."""
-
     ignore: Collection[str]
     seen_paths: set[str]
     """The paths that any run has had, which show the misspelled ones in `ignore`."""

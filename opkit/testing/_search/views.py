@@ -259,8 +259,6 @@ def observing_output(observe: Callable[[str, Any], Any]) -> Iterator[None]:
 
 @dataclasses.dataclass(slots=True, eq=False)
 class _FakeCall:
-    """Hold an item that a fake has recorded in a step of the test."""
-
     item: Any
     step: int
     runs: set[tuple[str, str]]

@@ -26,7 +26,6 @@ def groups(store: ClusterStore) -> Raw:
 
 
 def group(store: ClusterStore, name: str) -> Raw | None:
-    """Return an APIGroup, or `None` if the group is not served."""
     document = _group(store, name)
     return {"kind": "APIGroup", "apiVersion": "v1", **document} if document else None
 
@@ -41,13 +40,11 @@ def _group(store: ClusterStore, name: str) -> Raw | None:
 
 
 def endpoints(store: ClusterStore, group: str, version: str) -> list[Endpoint]:
-    """Return an `Endpoint` for each kind that is served in this API group and version."""
     found = [kind.endpoint(version) for kind in store.kinds() if kind.group == group]
     return [endpoint for endpoint in found if endpoint is not None]
 
 
 def resources(store: ClusterStore, group: str, version: str) -> Raw | None:
-    """Return the APIResourceList of a group version, or `None` if it is not served."""
     served = endpoints(store, group, version)
     if not served:
         return None

@@ -80,7 +80,6 @@ def document(store: ClusterStore, group: str, version: str) -> Raw | None:
 
 
 def swagger(store: ClusterStore) -> Raw:
-    """Return the OpenAPI v2 document."""
     found = [kind.endpoint(version) for kind in store.kinds() for version in kind.served_versions]
     endpoints = [endpoint for endpoint in found if endpoint is not None]
     paths = {path: item for endpoint in endpoints for path, item in _paths(endpoint, 2).items()}
@@ -116,7 +115,6 @@ def _custom_resource_schema(endpoint: Endpoint, dialect: int) -> Raw:
 
 
 def _to_openapi_v2(schema: Any, is_root: bool = False) -> Raw:
-    """Reduce a schema to the keywords of OpenAPI v2."""
     if not isinstance(schema, dict) or (not is_root and any(schema.get(key) for key in _OPEN)):
         return {key: schema[key] for key in ("description",) if isinstance(schema, dict) and key in schema}
     made = {key: schema[key] for key in _KEPT if key in schema}
@@ -129,7 +127,6 @@ def _to_openapi_v2(schema: Any, is_root: bool = False) -> Raw:
 
 
 def _with_standard_fields(endpoint: Endpoint, schema: Raw, dialect: int) -> Raw:
-    """Add `apiVersion`, `kind` and `metadata` to a kind's schema."""
     reference = {"$ref": _PREFIXES[dialect] + _META}
     return {
         **schema,
@@ -175,7 +172,6 @@ def _name_of_type(type: str) -> str:
 
 
 def _type_of_kind(api_version: str, name: str) -> str | None:
-    """Return the Go type name of a built-in kind, or `None` for other kinds."""
     found = types.kind_type(api_version, name)
     return found.name if found is not None else None
 

@@ -72,7 +72,6 @@ def table(endpoint: Endpoint, bodies: list[Raw], list_meta: Raw, now: datetime.d
 
 
 def partial(body: Raw) -> Raw:
-    """Return an object as PartialObjectMetadata."""
     return {"kind": "PartialObjectMetadata", "apiVersion": "meta.k8s.io/v1", "metadata": body["metadata"]}
 
 

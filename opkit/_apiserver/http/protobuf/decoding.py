@@ -67,9 +67,7 @@ def _message(data: bytes, type: Type, depth: int) -> Raw:
 
 
 def _is_unset(value: Any, field: Field) -> bool:
-    """
-    Return whether a decoded value stands for an unset field. Go encodes non-pointer fields even at their zero value.
-    """
+    """Recognize an unset field. Go encodes non-pointer fields even at their zero value."""
     return value is None or (not field.pointer and value in ("", 0, {}))
 
 

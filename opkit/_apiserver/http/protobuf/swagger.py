@@ -16,7 +16,6 @@ MEDIA_TYPE = "application/com.github.proto-openapi.spec.v2"
 
 
 def encode(document: Raw) -> bytes:
-    """Encode an OpenAPI v2 document as protobuf."""
     info = field(1, document["info"]["title"]) + field(2, document["info"]["version"])
     paths = _all(2, _named(document["paths"], _path))
     definitions = _all(1, _named(document["definitions"], _schema))
