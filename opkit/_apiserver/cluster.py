@@ -157,7 +157,7 @@ class SimulatedCluster(ClusterApi):
         return [resource for resource in self.store.resources() if resource.group == group]
 
     async def schema(self, resource: Resource) -> Raw | None:
-        schema = self._endpoint(resource).version.schema
+        schema = self.store.endpoint_for(resource).version.schema
         return schema.source if schema is not None else None
 
     async def watch(
@@ -181,7 +181,7 @@ class SimulatedCluster(ClusterApi):
 
             yield Mark.BEGIN_LIST
             page, bodies = await self._request(ApiRequest("list", scope.resource), read)
-            endpoint = self._endpoint(scope.resource)
+            endpoint = self.store.endpoint_for(scope.resource)
             while chunk := [(EventType.LISTED, body) for body in itertools.islice(bodies, self._chunk_size)]:
                 yield scope.trim(chunk)
             yield Mark.END_LIST
@@ -255,10 +255,7 @@ class SimulatedCluster(ClusterApi):
     ) -> AsyncGenerator[Topology]:
         wakeup = Wakeup()
         # Start watching before the first read, so that no change is missed.
-        watchers = [
-            self.store.watch(self.store.endpoint(*names), Selection(), self.store.version, wakeup.wake)
-            for names in topology.WATCHED
-        ]
+        watchers = topology.watch(self.store, wakeup.wake)
         last: Topology | None = None
         try:
             with (lookups or Lookups()).notifying(wakeup.wake):
@@ -302,13 +299,10 @@ class SimulatedCluster(ClusterApi):
         """Execute a request, unless the fault that a test injected rejects the request or drops its response."""
         if fault.error is not None:
             raise fault.error
-        response = execute(self._endpoint(request.resource))
+        response = execute(self.store.endpoint_for(request.resource))
         if fault.reply_lost:
             raise ApiError.of(0, message="the response was lost")
         return response
-
-    def _endpoint(self, resource: Resource) -> Endpoint:
-        return self.store.endpoint(resource.group, resource.version, resource.plural)
 
 
 def _parse_version(text: str) -> int:

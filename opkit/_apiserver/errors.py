@@ -155,10 +155,6 @@ def namespace_mismatch() -> ApiError:
     return bad_request("the namespace of the provided object does not match the namespace sent on the request")
 
 
-def unauthorized() -> ApiError:
-    return ApiError.of(401, "Unauthorized", "Unauthorized")
-
-
 def forbidden(kind: Named, name: str, message: str, causes: Iterable[Raw] = ()) -> ApiError:
     shown = list(causes)
     details = _details(kind.group, kind.plural, name) | ({"causes": shown} if shown else {})

@@ -8,13 +8,14 @@ the bodies passed to it. It does no I/O, and its clock and randomness are inject
 import collections
 import dataclasses
 import datetime
+import functools
 import random
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Protocol
 
 from opkit._apiserver import errors
 from opkit._apiserver.admission import metadata
-from opkit._apiserver.controllers.establishment import CrdController
+from opkit._apiserver.controllers import establishment
 from opkit._apiserver.controllers.garbage_collector import GarbageCollector
 from opkit._apiserver.kinds import crds
 from opkit._apiserver.kinds.builtin_kinds import builtin_kinds, plain_storage_kinds
@@ -33,15 +34,13 @@ from opkit._apiserver.writes.context import NAMESPACES, Stamps, WriteContext
 from opkit._apiserver.writes.create import create
 from opkit._apiserver.writes.delete import DeleteResult, delete
 from opkit._apiserver.writes.options import DeleteOptions, Options
-from opkit._apiserver.writes.subresources import BINDING, EVICTION, TOKEN_REQUEST, bind, evict, issue_token
+from opkit._apiserver.writes.subresources import POSTS
 from opkit._apiserver.writes.update import patch, replace
 from opkit._core.api.body import Raw, clone
 from opkit._core.api.resource import Resource
 from opkit.errors import ApiError
 
 _FIRST_NAMESPACES = ("default", "kube-node-lease", "kube-public", "kube-system")
-
-_POSTS = {"binding": (bind, BINDING), "eviction": (evict, EVICTION), "token": (issue_token, TOKEN_REQUEST)}
 
 
 class CrdHook(Protocol):
@@ -89,7 +88,7 @@ class ClusterStore:
         self._garbage = GarbageCollector(self._context) if collect_garbage else None
         # Establish CRDs before collecting garbage, which may involve a newly served kind.
         self._storage.subscribe(self._notify)
-        self._storage.subscribe(CrdController(self._context).on_commit)
+        self._storage.subscribe(functools.partial(establishment.on_commit, self._context))
         if self._garbage is not None:
             self._storage.subscribe(self._garbage.on_commit)
         if not is_empty:
@@ -123,6 +122,9 @@ class ClusterStore:
     def endpoint(self, group: str, version: str, plural: str) -> Endpoint:
         """Return a kind in one API version. Raises 404 if it is not served."""
         return self._catalog.endpoint(group, version, plural)
+
+    def endpoint_for(self, resource: Resource) -> Endpoint:
+        return self._catalog.endpoint(resource.group, resource.version, resource.plural)
 
     def endpoint_of(self, body: Raw) -> Endpoint:
         """Return the endpoint for a body's apiVersion and kind. Raises 404 if it is not served."""
@@ -227,7 +229,7 @@ class ClusterStore:
         Raises 404 for an unknown subresource, and 405 for one that accepts no POST.
         """
         endpoint.require_subresource(options.subresource, name, "create")
-        handle, posted = _POSTS[options.subresource]
+        handle, posted = POSTS[options.subresource]
         if (admission := self.admission(endpoint, "CREATE", name, namespace, options)) is not None:
             with errors.converting_decode_errors(posted):
                 meta = {"name": name, "namespace": namespace, **metadata.clean(body, [])}

@@ -1,16 +1,20 @@
 """Work out which resources and namespaces of a simulated cluster an operator should watch."""
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 
 from opkit._apiserver.kinds import crds
+from opkit._apiserver.storage.watchers import Selection, Watcher
 from opkit._apiserver.store import ClusterStore
 from opkit._core.api import namespace_patterns
 from opkit._core.api.protocol import Lookups, Topology
 from opkit._core.api.resolution import lookup_error, unresolved
 from opkit._core.api.resource import Resource, ResourceSelector
 
-WATCHED = ((crds.GROUP, "v1", crds.PLURAL), ("", "v1", "namespaces"))
-"""The resources whose changes can alter what an operator should watch: CRDs and namespaces."""
+
+def watch(store: ClusterStore, notify: Callable[[], None]) -> list[Watcher]:
+    """Watch the resources whose changes can alter what an operator should watch: CRDs and namespaces."""
+    endpoints = (store.endpoint(crds.GROUP, "v1", crds.PLURAL), store.endpoint("", "v1", "namespaces"))
+    return [store.watch(endpoint, Selection(), store.version, notify) for endpoint in endpoints]
 
 
 def of(
@@ -32,7 +36,9 @@ def of(
     for selector in dict.fromkeys([*selectors, *answered.values()]):
         last = before.claims.get(selector) if before is not None else None
         # Keep the previously resolved kind, even if another one with that name appears.
-        found = (selector.follow(served, last) if last is not None else None) or _only(selector.select(served))
+        found = selector.follow(served, last) if last is not None else None
+        if found is None and len(matching := selector.select(served)) == 1:
+            found = matching[0]
         if found is None and last is not None and store.kind_at(last.kind_key) is not None:
             found = last  # its version is no longer served, but its objects exist
         if found is not None:
@@ -60,7 +66,3 @@ def disabled_kinds(store: ClusterStore) -> list[Resource]:
         for kind in store.kinds()
         if not kind.served_versions
     ]
-
-
-def _only(found: list[Resource]) -> Resource | None:
-    return found[0] if len(found) == 1 else None

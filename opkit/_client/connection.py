@@ -1,19 +1,17 @@
 """Send authenticated requests to an API server, with retries and credential refresh."""
 
 import asyncio
-import contextlib
 import functools
 import itertools
 import math
 import os
-import threading
 import urllib.parse
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 from opkit._client.auth.connection_info import Infos
-from opkit._client.auth.credential_cache import CredentialCache
+from opkit._client.auth.credential_cache import CredentialCache, in_daemon_thread
 from opkit._client.auth.logins import login
 from opkit._client.auth.proxies import ignored_proxy_hint
 from opkit._client.decoding import decode
@@ -102,7 +100,7 @@ class Connection:
 
     async def open(self) -> None:
         """Load the credentials. Raises `CredentialsError` if there are none."""
-        infos = await self._in_thread(self._cache.start)
+        infos = await in_daemon_thread(self._cache.start)
         if not infos:
             raise CredentialsError(
                 "no cluster to connect to: set KUBECONFIG to a kubeconfig file (or put it at ~/.kube/config), "
@@ -130,34 +128,6 @@ class Connection:
         """Return self-refreshing credentials for the `kubernetes` and pykube clients that handlers use."""
         return LiveCredentials(self._cache, None if self._login.works_without_loop else self._loop)
 
-    async def _in_thread(self, function: Callable[..., Infos | None], *arguments: Any) -> Infos | None:
-        """
-        Run a credential-loading function in a new daemon thread.
-
-        Unlike a pool thread, a new daemon thread neither waits behind busy handlers nor delays the process's exit.
-        """
-        done: asyncio.Future[Infos | None] = self._loop.create_future()
-
-        def end(found: Infos | None, error: Exception | None) -> None:
-            if done.done():
-                return
-            if error is not None:
-                done.set_exception(error)
-            else:
-                done.set_result(found)
-
-        def run() -> None:
-            found, failure = None, None
-            try:
-                found = function(*arguments)
-            except Exception as error:  # re-raised in the awaiting task
-                failure = error
-            with contextlib.suppress(RuntimeError):  # the loop is already closed
-                self._loop.call_soon_threadsafe(end, found, failure)
-
-        threading.Thread(target=run, name="opkit-login", daemon=True).start()
-        return await done
-
     def _is_stale(self) -> bool:
         """Return whether the credentials need a refresh, or an HTTP session with old credentials needs closing."""
         return self._cache.is_due() or self._cache.value is not self._used or bool(self._sessions.retired)
@@ -167,7 +137,7 @@ class Connection:
         if self._cache.is_due() and not self._is_closed:
             async with self._logging_in:
                 if self._cache.is_due() and not self._is_closed:
-                    await self._in_thread(self._cache.renewed)
+                    await in_daemon_thread(self._cache.renewed)
         if self._cache.value is not self._used and not self._is_closed:
             self._used = self._cache.value
             self._sessions.switch(self._used)
@@ -179,7 +149,7 @@ class Connection:
         async with self._logging_in:
             if self._is_closed:
                 return False
-            return await self._in_thread(self._cache.after_rejection, rejected) is not None
+            return await in_daemon_thread(self._cache.after_rejection, rejected) is not None
 
     async def request(
         self,

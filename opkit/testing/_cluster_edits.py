@@ -35,7 +35,7 @@ from opkit.testing._guesses import PlaceholderCrds
 from opkit.testing._hooks import Hooks
 from opkit.testing._manifests import Manifests, apply_patch, read_manifests
 from opkit.testing._recorder import Recorder
-from opkit.testing._references import Handle, NameResolver, Reference, ResourceName, Target, endpoint_of
+from opkit.testing._references import Handle, NameResolver, Reference, ResourceName, Target
 
 # The names and references for which a read returns a dict.
 _DictName = str | Sequence[str] | Resource | type[Object]
@@ -100,7 +100,7 @@ class ClusterEdits:
             return self._request(functools.partial(self.store.create, endpoint, raw, namespace, _OTHER_CLIENT))
 
     def _patch(self, target: Target, patch: Raw, options: Options) -> None:
-        endpoint = endpoint_of(self.store, target.resource)
+        endpoint = self.store.endpoint_for(target.resource)
         self._request(lambda: self.store.patch(endpoint, target.name, target.namespace, patch, "merge", options))
 
     @recorded
@@ -139,7 +139,7 @@ class ClusterEdits:
         given = {"labels": labels, "annotations": annotations, "finalizers": finalizers}
         meta.update({key: value for key, value in given.items() if value is not None})
         raw = as_received({"apiVersion": found.api_version, "kind": found.kind, "metadata": meta, **body})
-        endpoint = endpoint_of(self.store, found)
+        endpoint = self.store.endpoint_for(found)
         record = self._create(endpoint, raw, place)
         handle = Handle(found, name, place, record.uid)
         self._recorder.note("added", handle)
@@ -238,7 +238,7 @@ class ClusterEdits:
             raise ValueError(
                 f"{action}: make_{state}() supports only the built-in kinds {supported}; use modify_status() for others"
             )
-        endpoint = endpoint_of(self.store, target.resource)
+        endpoint = self.store.endpoint_for(target.resource)
         record = self.store.find(endpoint, target.name, target.namespace)
         if record is None:
             raise NotFound(f"{action}: it does not exist; if the operator creates it, call drain() first")
@@ -261,7 +261,7 @@ class ClusterEdits:
             raise ValueError(f"propagation must be one of {', '.join(get_args(Propagation))}, not {propagation!r}")
         target = self._target(ref)
         self._recorder.note("deleted", describe(target))
-        endpoint = endpoint_of(self.store, target.resource)
+        endpoint = self.store.endpoint_for(target.resource)
         options = DeleteOptions(uid=target.uid, propagation=propagation.capitalize())
         self._request(lambda: self.store.delete(endpoint, target.name, target.namespace, options))
 
@@ -275,7 +275,7 @@ class ClusterEdits:
         target = self._target(pod)
         if target.resource.kind_key != ("", "pods"):
             raise ValueError(f"can't set the log of {describe(target)}: only Pods have logs")
-        record = self.store.get(endpoint_of(self.store, target.resource), target.name, target.namespace)
+        record = self.store.get(self.store.endpoint_for(target.resource), target.name, target.namespace)
         self.store.logs.set(record.body(), text.encode() if isinstance(text, str) else text, container, previous)
         self._recorder.note("log", describe(target))
 
@@ -316,7 +316,7 @@ class ClusterEdits:
         return _as_named(named, self._get(self._named(resource, name, namespace)))
 
     def _get(self, target: Target) -> Body:
-        endpoint = endpoint_of(self.store, target.resource)
+        endpoint = self.store.endpoint_for(target.resource)
         record = self.store.get(endpoint, target.name, target.namespace)
         return self._shown(Body.of(self._request(lambda: endpoint.decode(record))))
 
@@ -334,7 +334,7 @@ class ClusterEdits:
         return [_as_named(resource, body) for body in self._list(self._names.resource(resource), namespace)]
 
     def _list(self, resource: Resource, namespace: str | None) -> Sequence[Body]:
-        endpoint = endpoint_of(self.store, resource)
+        endpoint = self.store.endpoint_for(resource)
         selection = Selection(namespace)
         bodies = self._request(
             lambda: [Body.of(endpoint.decode(record)) for record in self.store.list(endpoint, selection).records]
@@ -346,7 +346,7 @@ class ClusterEdits:
     def exists(self, resource: ResourceName | Reference, name: str | None = None, namespace: str = "default") -> bool:
         """Return whether an object exists. If it is given as the handle that `add` returned, its UID must match too."""
         target = self._named(resource, name, namespace)
-        endpoint = endpoint_of(self.store, target.resource)
+        endpoint = self.store.endpoint_for(target.resource)
         record = self.store.find(endpoint, target.name, target.namespace)
         return record is not None and target.uid in (None, record.uid)
 
@@ -373,7 +373,7 @@ class ClusterEdits:
         target = self._target(ref)
         if target.uid is not None:
             return target.uid
-        endpoint = endpoint_of(self.store, target.resource)
+        endpoint = self.store.endpoint_for(target.resource)
         record = self.store.find(endpoint, target.name, target.namespace)
         if record is not None:
             return str(record.uid)

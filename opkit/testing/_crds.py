@@ -4,10 +4,9 @@ from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
 from opkit._apiserver.http.manifests import ManifestError
-from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.store import ClusterStore
 from opkit._core.api.body import Raw, clone
-from opkit._core.api.resource import Resource, ResourceSelector
+from opkit._core.api.resource import CRDS, Resource, ResourceSelector
 from opkit._crd.placeholders import permissive_version
 from opkit._files.crd_files import distinct_crds, find_crds, is_v1, read_named_crds
 from opkit._files.generated_crds import is_generated
@@ -19,10 +18,6 @@ from opkit._registry.plan.plan import Plan
 from opkit.errors import ApiError
 
 logger = get_logger("opkit.testing")
-
-
-def crds_of(store: ClusterStore) -> Endpoint:
-    return store.endpoint("apiextensions.k8s.io", "v1", "customresourcedefinitions")
 
 
 def define(
@@ -53,7 +48,7 @@ def define(
         chosen.setdefault(str(body["metadata"]["name"]), (file, body))
     for name, (source, body) in chosen.items():
         try:
-            store.create(crds_of(store), _without_version(body))
+            store.create(store.endpoint_for(CRDS), _without_version(body))
         except ApiError as error:
             message = f"the CRD {name} was rejected: {error}"
             raise ManifestError(f"{source}: {message}" if source else message + rejection_hint(body)) from error

@@ -14,30 +14,13 @@ Hosted = Callable[[Callable[[], Awaitable[Any]]], Awaitable[Any]]
 """A function that makes one call of a kopf handler."""
 
 
-class Gate:
-    """Block one handler call until the test calls `open`."""
-
-    def __init__(self) -> None:
-        self._opened = asyncio.Event()
-
-    async def wait(self) -> None:
-        await self._opened.wait()
-
-    def open(self) -> None:
-        self._opened.set()
+Gates = dict[str, asyncio.Event]
+"""For each handler that a test has paused, by name, the event that lets its next call begin."""
 
 
-class Gates(dict[str, Gate]):
-    """Map the name of each handler that a test has paused to the `Gate` that blocks its next call."""
+class GatedInvoker(Invoker):
+    """Call the operator's handlers, and wait first if the test has paused one."""
 
-    def invoker(self, loop: VirtualLoop, hosted: Hosted, *args: Any) -> Invoker:
-        """
-        Return the object that calls the operator's handlers, extended to wait first if the test has paused the handler.
-        """
-        return _GatedInvoker(self, loop, hosted, *args)
-
-
-class _GatedInvoker(Invoker):
     def __init__(self, gates: Gates, loop: VirtualLoop, hosted: Hosted, *args: Any) -> None:
         super().__init__(*args)
         self._gates = gates

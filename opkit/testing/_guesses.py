@@ -18,13 +18,13 @@ from opkit._apiserver.storage.records import Record
 from opkit._apiserver.storage.storage import Key
 from opkit._apiserver.store import ClusterStore
 from opkit._core.api.body import Raw, clone, reference
-from opkit._core.api.resource import Resource, ResourceSelector, version_rank
+from opkit._core.api.resource import CRDS, Resource, ResourceSelector, version_rank
 from opkit._core.timing.clock import time_of_day
 from opkit._crd.placeholders import as_placeholder
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.resource_names import parameter_names, plural_of, singular_of
 from opkit.errors import ApiError
-from opkit.testing._crds import crds_of, permissive_crd
+from opkit.testing._crds import permissive_crd
 
 _GROUP = "example.com"
 
@@ -106,7 +106,7 @@ class PlaceholderCrds:
             for guess in guesses:
                 del self._made[guess.key]
                 self.successors[guess.key] = real.key
-                store.discard(crds_of(store), guess.qualified, None)
+                store.discard(store.endpoint_for(CRDS), guess.qualified, None)
             result = write(store)
             store.overwrite(objects)
         return result
@@ -149,7 +149,7 @@ class PlaceholderCrds:
             if selector.group is not None or (is_primary and not is_builtin) or self._store.records(kind.preferred):
                 return
             del self._made[kind.key]
-            self._store.delete(crds_of(self._store), kind.qualified, None)
+            self._store.delete(self._store.endpoint_for(CRDS), kind.qualified, None)
         if group != kind.group or (selector.version is None and version not in kind.served_versions):
             self._define(selector, group, version)
         if wanted.name[0].isupper() and not selector.name[0].isupper() and not is_builtin:
@@ -168,7 +168,7 @@ class PlaceholderCrds:
         if builtin:
             body["spec"]["scope"] = "Namespaced" if builtin.namespaced else "Cluster"
             body["spec"]["names"]["shortNames"] = list(builtin.short_names)
-        crds = crds_of(self._store)
+        crds = self._store.endpoint_for(CRDS)
         name = body["metadata"]["name"]
         for other in self._store.kinds():
             is_named = other.key == (group, plural) or any(map(selector.matches_kind, _resources(other)))
@@ -186,7 +186,7 @@ class PlaceholderCrds:
     def _create(self, crd: Raw, selector: ResourceSelector) -> None:
         self._is_guessing = True
         try:
-            self._store.create(crds_of(self._store), crd)
+            self._store.create(self._store.endpoint_for(CRDS), crd)
         finally:
             self._is_guessing = False
         self._made[crd["spec"]["group"], crd["spec"]["names"]["plural"]] = selector

@@ -9,6 +9,7 @@ Run unmodified handlers in the real operator code, against a simulated API serve
     Harness         setup, errors and teardown      the constructor's options, _code, history
 """
 
+import asyncio
 import contextlib
 import contextvars
 import datetime
@@ -29,7 +30,7 @@ from opkit.testing._cluster_edits import as_received
 from opkit.testing._connection import ProcessConnection
 from opkit.testing._convergence import recorded
 from opkit.testing._failures import REQUEUE_HINT, NotSettled
-from opkit.testing._gates import Gate, Gates
+from opkit.testing._gates import Gates
 from opkit.testing._harness import STARTUP_TIMEOUT, Harness
 from opkit.testing._hooks import InterceptedConnection, MethodCall
 from opkit.testing._load_once import ModuleNames
@@ -365,12 +366,12 @@ class FakeEventInjector(Harness):
         Pause the next call of this handler until the block ends, so that the test can act in the middle of a reconcile.
         """
         self._hooks.on_ordering("pause")
-        gate = self._gates[handler] = Gate()
+        gate = self._gates[handler] = asyncio.Event()
         try:
             yield
         finally:
             self._gates.pop(handler, None)
-            gate.open()
+            gate.set()
 
     def inject(self, type: Literal["ADDED", "MODIFIED", "DELETED", "BOOKMARK", "ERROR"], body: Raw) -> None:
         """

@@ -40,10 +40,6 @@ A test's reference to an object: the handle that `add` returned, `("plural", "na
 ResourceName = str | Sequence[str] | Resource | ResourceClass
 
 
-def endpoint_of(store: ClusterStore, resource: Resource) -> Endpoint:
-    return store.endpoint(resource.group, resource.version, resource.plural)
-
-
 @dataclasses.dataclass(frozen=True, slots=True)
 class Target:
     """Identify an object that a test refers to. `uid` is set only if the test passed the handle that `add` returned."""

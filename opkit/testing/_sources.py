@@ -98,36 +98,12 @@ class HandlerModules:
                 # The handlers are not known yet, but the modules may already create clients.
                 redirect = Redirect(takes_all=any(map(_uses_kopf, wanted)))
                 with redirect.active():
-                    return cls._found(wanted, load, collectors, redirect, clock, once)
+                    registry, roots = _load_handlers(wanted, load)
+                    return cls(registry, roots, load, collectors, redirect, clock, once)
         except BaseException:
             load.drop()
             collectors.undo()
             raise
-
-    @classmethod
-    def _found(
-        cls,
-        wanted: Sequence[Path | str | ModuleType],
-        load: Load,
-        collectors: Collectors,
-        redirect: Redirect,
-        clock: WallClock,
-        once: LoadOnce,
-    ) -> HandlerModules:
-        known = [_imported(one) for one in wanted]
-        missing = [one for one, name in zip(wanted, known, strict=True) if name is None]
-        with kopf_handlers.isolated():
-            fresh, names = run([one for one in missing if not isinstance(one, ModuleType)], load)
-        roots = [name if name is not None else names.pop(0) for name in known]
-        theirs = {name: module for name, module in reached(roots).items() if name not in load.modules}
-        registry = declared_by(theirs.values())
-        for declaration in fresh.declarations:
-            registry.add(declaration)
-        for mistake in fresh.mistakes:
-            registry.add_mistake(mistake)
-        if not registry.declarations and not registry.mistakes:
-            raise no_handlers_error(missing)
-        return cls(registry, roots, load, collectors, redirect, clock, once)
 
     @property
     def folders(self) -> list[Path]:
@@ -236,6 +212,24 @@ class HandlerModules:
         running = {frame.f_code.co_filename for frame, _ in traceback.walk_stack(None)}
         roots = [name for name in self._roots if file_of(sys.modules.get(name)) not in running]
         return {**reached(roots), **self._load.modules}
+
+
+def _load_handlers(wanted: Sequence[Path | str | ModuleType], load: Load) -> tuple[Registry, list[str]]:
+    """Execute the modules that the test has not imported. Return the handlers of all of them, and their names."""
+    known = [_imported(one) for one in wanted]
+    missing = [one for one, name in zip(wanted, known, strict=True) if name is None]
+    with kopf_handlers.isolated():
+        fresh, names = run([one for one in missing if not isinstance(one, ModuleType)], load)
+    roots = [name if name is not None else names.pop(0) for name in known]
+    theirs = {name: module for name, module in reached(roots).items() if name not in load.modules}
+    registry = declared_by(theirs.values())
+    for declaration in fresh.declarations:
+        registry.add(declaration)
+    for mistake in fresh.mistakes:
+        registry.add_mistake(mistake)
+    if not registry.declarations and not registry.mistakes:
+        raise no_handlers_error(missing)
+    return registry, roots
 
 
 def reject_further_handlers(*arguments: object) -> None:

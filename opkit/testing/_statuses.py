@@ -7,15 +7,14 @@ a stale field. Times that still apply are kept, so that a second call changes no
 
 import ipaddress
 import json
-import re
 import zlib
 from collections.abc import Callable, Mapping
 
 from opkit._core.api.body import Raw
+from opkit.testing._cluster_state import UID
 
 StatusPatch = Callable[[Raw, str], Raw]
 
-_UID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 _POD_NETWORK = ipaddress.ip_network("10.244.0.0/16")
 _LOAD_BALANCER_NETWORK = ipaddress.ip_network("198.18.0.0/15")  # reserved for tests
 
@@ -46,7 +45,7 @@ def _replica_set(body: Raw, now: str) -> Raw:
 def _stateful_set(body: Raw, now: str) -> Raw:
     spec = body["spec"]
     # A template may contain its owner's UID, which differs in the replays of `check_converges`.
-    template = _UID.sub("", json.dumps(spec["template"], sort_keys=True))
+    template = UID.sub("", json.dumps(spec["template"], sort_keys=True))
     revision = f"{body['metadata']['name']}-{zlib.crc32(template.encode()):08x}"
     current = body["status"].get("currentRevision", revision)
     partition = spec["updateStrategy"].get("rollingUpdate", {}).get("partition", 0)

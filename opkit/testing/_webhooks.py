@@ -7,6 +7,7 @@ from typing import Protocol
 
 from opkit._apiserver.webhooks.exchange import TIMED_OUT, Call, Outcome
 from opkit._core.api.body import Raw
+from opkit.testing._cluster_edits import ClusterEdits
 from opkit.testing._recorder import Recorder
 
 REFUSED = "connect: connection refused"
@@ -18,13 +19,6 @@ class WebhookRoute(Protocol):
 
     def _after(self, seconds: float, callback: Callable[[], None]) -> None:
         """Call a function after some virtual seconds."""
-
-
-class _Client(Protocol):
-    _user: Raw
-    _bypasses_webhooks: bool
-
-    def _act_as(self, user: Raw, bypasses_webhooks: bool) -> None: ...
 
 
 class WebhookTransport:
@@ -62,7 +56,7 @@ class WebhookTransport:
 class WebhookControls:
     """Let a test choose how its requests meet the operator's webhooks, and inject faults. This is `op.webhooks`."""
 
-    def __init__(self, transport: WebhookTransport, client: _Client, recorder: Recorder) -> None:
+    def __init__(self, transport: WebhookTransport, client: ClusterEdits, recorder: Recorder) -> None:
         self._transport = transport
         self._client = client
         self._recorder = recorder

@@ -142,7 +142,7 @@ def causes(endpoint: Endpoint, new: Raw, old: Raw | None, subresource: str = "")
     if old is None:
         found += metadata.name_causes(endpoint.kind, new["metadata"])
     if old is None or old["metadata"] != new["metadata"]:
-        found += metadata.causes(endpoint.kind, new["metadata"])
+        found += metadata.causes(new["metadata"], is_builtin=endpoint.kind.is_builtin)
     # Unchanged content is valid, unless the schema has changed since it was stored.
     if old is None or endpoint.kind.revised or not same(without_metadata(old), without_metadata(new)):
         if endpoint.version.schema is not None:

@@ -62,9 +62,9 @@ def causes(endpoint: Endpoint, body: Raw, old: Raw | None, subresource: str) -> 
         found = [cause for cause in found if cause not in stored]
     if endpoint.kind.group == "events.k8s.io":
         objects.check_new_event(body, old, found)
-    if old is None:
-        _check_creation(kind, body, found)
-    elif subresource not in POD_SPEC_SUBRESOURCES:
+    if old is None and kind in _CREATION_CHECKS:
+        _CREATION_CHECKS[kind](body, found)
+    elif old is not None and subresource not in POD_SPEC_SUBRESOURCES:
         builtin_changes.check_change(kind, body, old, found)
     return found
 
@@ -84,11 +84,6 @@ def _type_of(endpoint: Endpoint) -> str:
     type = types.kind_type(f"{group}/{version.name}" if group else version.name, kind.kind)
     assert type is not None, f"the types of {kind.qualified} are not known"
     return type.name
-
-
-def _check_creation(kind: str, new: Raw, found: Found) -> None:
-    if kind in _CREATION_CHECKS:
-        _CREATION_CHECKS[kind](new, found)
 
 
 def _new_cron_job(new: Raw, found: Found) -> None:
@@ -140,3 +135,4 @@ _CREATION_CHECKS: Mapping[str, Callable[[Raw, Found], None]] = {
     "Pod": _new_pod,
     "Service": _new_service,
 }
+"""The rules that hold only when an object is created."""

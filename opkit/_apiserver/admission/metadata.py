@@ -84,10 +84,7 @@ def embedded_causes(resources: Iterable[SchemaValue]) -> Iterator[Cause]:
         found = [bad_value("metadata.name", meta["name"], text) for text in segment_problems(meta.get("name") or "")]
         if space := meta.get("namespace"):
             found += [bad_value("metadata.namespace", space, text) for text in dns_label_problems(space)]
-        found += _label_causes(meta.get("labels") or {})
-        found += _annotation_causes(meta.get("annotations") or {})
-        found += _finalizer_causes(meta.get("finalizers") or (), is_builtin=False)
-        found += _owner_causes(meta.get("ownerReferences") or ())
+        found += causes(meta, is_builtin=False)
         yield from (Cause(cause.reason, f"{path}.{cause.field}", cause.message) for cause in found)
 
 
@@ -103,11 +100,11 @@ def name_causes(kind: Kind, meta: Raw) -> Iterator[Cause]:
         yield required("metadata.name", "name or generateName is required")
 
 
-def causes(kind: Kind, meta: Raw) -> Iterator[Cause]:
+def causes(meta: Raw, *, is_builtin: bool) -> Iterator[Cause]:
     """Yield the validation errors of an object's labels, annotations, finalizers and owner references."""
     yield from _label_causes(meta.get("labels") or {})
     yield from _annotation_causes(meta.get("annotations") or {})
-    yield from _finalizer_causes(meta.get("finalizers") or (), kind.is_builtin)
+    yield from _finalizer_causes(meta.get("finalizers") or (), is_builtin)
     yield from _owner_causes(meta.get("ownerReferences") or ())
 
 

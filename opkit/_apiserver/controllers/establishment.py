@@ -21,87 +21,87 @@ from opkit._core.api.body import Raw
 _NAMES_REJECTED = b'"type":"NamesAccepted","status":"False"'
 
 
-class CrdController:
-    """Start and stop serving custom resources as their CRDs are created, updated and deleted."""
+def on_commit(context: WriteContext, commit: Commit) -> None:
+    """Establish or clean up a changed CRD, and finish deleting one once its last custom object is gone."""
+    # As in kube-apiserver, the objects of a deleted CRD are removed without admission.
+    if context.webhooks.dispatcher.current is not None:
+        with context.webhooks.dispatcher.running(None):
+            on_commit(context, commit)
+    elif commit.key == crds.KEY:
+        if commit.body is None:
+            _on_crd_deleted(context, commit.record)
+        else:
+            _reconcile_crd(context, commit.body, commit.record)
+    elif commit.body is None and (kind := context.catalog[commit.key]).has_crd:
+        _remove_finalizer_if_empty(context, kind)
 
-    def __init__(self, context: WriteContext) -> None:
-        self._context = context
 
-    def on_commit(self, commit: Commit) -> None:
-        """Establish or clean up a changed CRD, and finish deleting one once its last custom object is gone."""
-        # As in kube-apiserver, the objects of a deleted CRD are removed without admission.
-        if self._context.webhooks.dispatcher.current is not None:
-            with self._context.webhooks.dispatcher.running(None):
-                self.on_commit(commit)
-        elif commit.key == crds.KEY:
-            if commit.body is None:
-                self._on_crd_deleted(commit.record)
-            else:
-                self._reconcile_crd(commit.body, commit.record)
-        elif commit.body is None and (kind := self._context.catalog[commit.key]).has_crd:
-            self._remove_finalizer_if_empty(kind)
-
-    def _reconcile_crd(self, body: Raw, record: Record) -> None:
-        """Advance a CRD by one step: accept its names, establish it or clean it up."""
-        time = self._context.stamps.time()
-        result = _check_names(body, self._context.catalog.all())
-        if result is not None:
-            self._write_status(body, _status_with_names(body, result, time), record)
-        elif crds.has_condition(body, "Established"):
-            self._serve(crds.kind_of(body), record)
-            if _awaits_cleanup(body):
-                self._delete_objects(crds.kind_of(body))
-        elif crds.has_condition(body, "NamesAccepted"):
-            # Serve the kind first, because clients use it as soon as they see the condition.
-            self._serve(crds.kind_of(body), record)
-            message = "the initial names have been accepted"
-            condition = crds.condition("Established", True, "InitialNamesAccepted", message, time)
-            self._write_status(body, _with_condition(body["status"], condition), record)
-        elif _awaits_cleanup(body):
-            self._remove_finalizer_if_empty(crds.kind_of(body))
-
-    def _serve(self, defined: Kind, record: Record) -> None:
-        known = self._context.catalog.get(defined.key)
-        if known is not None:
-            is_same = _stored_schema(known) == _stored_schema(defined)
-            defined = dataclasses.replace(defined, revised=known.revised if is_same else record.version)
-        self._context.catalog.install(defined)
-
-    def _write_status(self, body: Raw, status: Raw, record: Record) -> None:
-        new = {**body, "metadata": dict(body["metadata"]), "status": status}
-        # Commit directly, because the server's own writes have no field manager.
-        self._context.storage.commit(crds.KEY, new, record)
-
-    def _on_crd_deleted(self, record: Record) -> None:
-        """Stop serving a deleted CRD's kind, and check again the CRDs of its group whose names were rejected."""
-        plural, _, group = record.name.partition(".")
-        kind = self._context.catalog.get((group, plural))
-        if kind is not None and kind.has_crd:
-            self._context.catalog.uninstall(kind)
-        for other in list(self._context.storage[crds.KEY].all()):
-            if other.name.partition(".")[2] == group and _NAMES_REJECTED in other.data:
-                self._reconcile_crd(other.body(), other)
-
-    def _delete_objects(self, defined: Kind) -> None:
-        endpoint = Endpoint(defined, defined.versions[0])
-        for record in self._context.records(endpoint):
-            # An earlier deletion may have cascaded to this object.
-            if self._context.find(endpoint, record.name, record.namespace) is record:
-                delete(self._context, endpoint, record, DeleteOptions())
-        self._remove_finalizer_if_empty(defined)
-
-    def _remove_finalizer_if_empty(self, defined: Kind) -> None:
-        """Remove the cleanup finalizer from a CRD that is being deleted, once it has no objects."""
-        endpoint = self._context.catalog.endpoint(crds.GROUP, "v1", crds.PLURAL)
-        record = self._context.find(endpoint, defined.qualified)
-        is_served = self._context.catalog.get(defined.key) is not None
-        if record is None or (is_served and len(self._context.storage[defined.key])):
-            return
-        body = endpoint.decode(record)
+def _reconcile_crd(context: WriteContext, body: Raw, record: Record) -> None:
+    """Advance a CRD by one step: accept its names, establish it or clean it up."""
+    time = context.stamps.time()
+    result = _check_names(body, context.catalog.all())
+    if result is not None:
+        _write_status(context, body, _status_with_names(body, result, time), record)
+    elif crds.has_condition(body, "Established"):
+        _serve(context, crds.kind_of(body), record)
         if _awaits_cleanup(body):
-            rest = [name for name in body["metadata"]["finalizers"] if name != crds.CLEANUP_FINALIZER]
-            change = {"metadata": {"finalizers": rest}}
-            patch(self._context, endpoint, record.name, None, change, "merge", Options())
+            _delete_objects(context, crds.kind_of(body))
+    elif crds.has_condition(body, "NamesAccepted"):
+        # Serve the kind first, because clients use it as soon as they see the condition.
+        _serve(context, crds.kind_of(body), record)
+        message = "the initial names have been accepted"
+        condition = crds.condition("Established", True, "InitialNamesAccepted", message, time)
+        _write_status(context, body, _with_condition(body["status"], condition), record)
+    elif _awaits_cleanup(body):
+        _remove_finalizer_if_empty(context, crds.kind_of(body))
+
+
+def _serve(context: WriteContext, defined: Kind, record: Record) -> None:
+    known = context.catalog.get(defined.key)
+    if known is not None:
+        is_same = _stored_schema(known) == _stored_schema(defined)
+        defined = dataclasses.replace(defined, revised=known.revised if is_same else record.version)
+    context.catalog.install(defined)
+
+
+def _write_status(context: WriteContext, body: Raw, status: Raw, record: Record) -> None:
+    new = {**body, "metadata": dict(body["metadata"]), "status": status}
+    # Commit directly, because the server's own writes have no field manager.
+    context.storage.commit(crds.KEY, new, record)
+
+
+def _on_crd_deleted(context: WriteContext, record: Record) -> None:
+    """Stop serving a deleted CRD's kind, and check again the CRDs of its group whose names were rejected."""
+    plural, _, group = record.name.partition(".")
+    kind = context.catalog.get((group, plural))
+    if kind is not None and kind.has_crd:
+        context.catalog.uninstall(kind)
+    for other in list(context.storage[crds.KEY].all()):
+        if other.name.partition(".")[2] == group and _NAMES_REJECTED in other.data:
+            _reconcile_crd(context, other.body(), other)
+
+
+def _delete_objects(context: WriteContext, defined: Kind) -> None:
+    endpoint = Endpoint(defined, defined.versions[0])
+    for record in context.records(endpoint):
+        # An earlier deletion may have cascaded to this object.
+        if context.find(endpoint, record.name, record.namespace) is record:
+            delete(context, endpoint, record, DeleteOptions())
+    _remove_finalizer_if_empty(context, defined)
+
+
+def _remove_finalizer_if_empty(context: WriteContext, defined: Kind) -> None:
+    """Remove the cleanup finalizer from a CRD that is being deleted, once it has no objects."""
+    endpoint = context.catalog.endpoint(crds.GROUP, "v1", crds.PLURAL)
+    record = context.find(endpoint, defined.qualified)
+    is_served = context.catalog.get(defined.key) is not None
+    if record is None or (is_served and len(context.storage[defined.key])):
+        return
+    body = endpoint.decode(record)
+    if _awaits_cleanup(body):
+        rest = [name for name in body["metadata"]["finalizers"] if name != crds.CLEANUP_FINALIZER]
+        change = {"metadata": {"finalizers": rest}}
+        patch(context, endpoint, record.name, None, change, "merge", Options())
 
 
 def _stored_schema(kind: Kind) -> Raw | None:

@@ -194,10 +194,6 @@ async def read_options(request: web.BaseRequest) -> Any:
         raise _unrecognized("DeleteOptions", str(error), data) from None
 
 
-def _from_json(data: bytes) -> RequestBody:
-    return RequestBody(*json_text.load(data))
-
-
 def _from_yaml(data: bytes, where: str = "") -> RequestBody:
     # Most YAML that clients send is JSON, which is read many times faster.
     if data.lstrip().startswith(b"{"):
@@ -223,11 +219,11 @@ def _line_prefix(error: yaml.MarkedYAMLError) -> str:
     return f"line {lines[0] + isinstance(error, yaml.scanner.ScannerError)}: " if lines else ""
 
 
-def _from_protobuf(data: bytes) -> RequestBody:
-    return RequestBody(decoding.decode(data))
-
-
-_READERS: dict[str, Callable[[bytes], RequestBody]] = {JSON: _from_json, YAML: _from_yaml, PROTOBUF: _from_protobuf}
+_READERS: dict[str, Callable[[bytes], RequestBody]] = {
+    JSON: lambda data: RequestBody(*json_text.load(data)),
+    YAML: _from_yaml,
+    PROTOBUF: lambda data: RequestBody(decoding.decode(data)),
+}
 
 
 def _unknown_format(accepted: Iterable[str]) -> ApiError:

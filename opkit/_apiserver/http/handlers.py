@@ -20,13 +20,10 @@ from opkit._apiserver.webhooks import transport
 from opkit._apiserver.webhooks.exchange import ADMIN
 from opkit._apiserver.writes.delete import DeleteResult
 from opkit._apiserver.writes.options import DeleteOptions, Options, bad_options, check_propagation
-from opkit._apiserver.writes.subresources import BINDING, EVICTION, TOKEN_REQUEST
+from opkit._apiserver.writes.subresources import POSTS
 
 _WATCH_SECONDS = (1800, 3600)
 """The range of the default watch timeout in seconds. It is random, so that clients reconnect at different times."""
-
-_POSTED = {"binding": BINDING, "eviction": EVICTION, "token": TOKEN_REQUEST}
-"""The subresources that accept only a POST, with the kind of its body."""
 
 Handler = Callable[[web.BaseRequest, Route], Awaitable[web.StreamResponse]]
 
@@ -73,7 +70,7 @@ class ResourceHandlers:
 
     def _verb(self, request: web.BaseRequest, route: Route) -> tuple[str, Handler]:
         is_collection = route.name is None
-        if route.subresource in _POSTED:
+        if route.subresource in POSTS:
             if request.method != "POST":
                 raise errors.method_not_allowed(request.method)
             return "create", self._post
@@ -107,7 +104,7 @@ class ResourceHandlers:
         record = self._store.get(route.endpoint, route.name or "", route.namespace)
         if route.subresource == "scale":
             return await self._run(request, route, lambda: _scale(route, record))
-        return await self._run(request, route, lambda: _json_response(view.one(record)))
+        return await self._run(request, route, lambda: views.json_response(view.one(record)))
 
     async def _log(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
         options = urls.parse_log(request)
@@ -125,7 +122,7 @@ class ResourceHandlers:
             page = self._store.list(
                 route.endpoint, query.selection, limit=query.limit, token=query.token, exactly=exactly
             )
-            return _json_response(view.page(page))
+            return views.json_response(view.page(page))
 
         return await self._run(request, route, respond)
 
@@ -149,13 +146,16 @@ class ResourceHandlers:
         options = dataclasses.replace(options, warnings=warnings)
 
         def respond() -> web.Response:
-            return _json_response(view.one(self._store.create(route.endpoint, body, route.namespace, options)), 201)
+            return views.json_response(
+                view.one(self._store.create(route.endpoint, body, route.namespace, options)), 201
+            )
 
         return await self._run(request, route, respond)
 
     async def _post(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
         options = urls.parse_write(request, route.subresource)
-        body, _ = await bodies.read_object(request, _POSTED[route.subresource])
+        _, posted = POSTS[route.subresource]
+        body, _ = await bodies.read_object(request, posted)
 
         def respond() -> web.Response:
             response = self._store.create_subresource(route.endpoint, route.name or "", route.namespace, body, options)
@@ -174,7 +174,9 @@ class ResourceHandlers:
             if route.subresource == "scale":
                 record = self._store.get(route.endpoint, name, route.namespace)
                 return _scale(route, scale.write(self._store, route.endpoint, record, body, options))
-            return _json_response(view.one(self._store.replace(route.endpoint, name, route.namespace, body, options)))
+            return views.json_response(
+                view.one(self._store.replace(route.endpoint, name, route.namespace, body, options))
+            )
 
         return await self._run(request, route, respond)
 
@@ -197,13 +199,13 @@ class ResourceHandlers:
         def respond() -> web.Response:
             if type == "apply":
                 record, is_new = self._store.apply(route.endpoint, name, route.namespace, patch, options)
-                return _json_response(view.one(record), 201 if is_new else 200)
+                return views.json_response(view.one(record), 201 if is_new else 200)
             if route.subresource == "scale":
                 record = self._store.get(route.endpoint, name, route.namespace)
                 patched = scale.patched(route.endpoint, record, patch, type)
                 return _scale(route, scale.write(self._store, route.endpoint, record, patched, options))
             record = self._store.patch(route.endpoint, name, route.namespace, patch, type, options)
-            return _json_response(view.one(record))
+            return views.json_response(view.one(record))
 
         return await self._run(request, route, respond)
 
@@ -216,7 +218,7 @@ class ResourceHandlers:
             # Return the object while finalizers remain, and for certain kinds. Otherwise return a Status.
             if deleted.is_gone and route.endpoint.kind.key not in RETURNED_WHEN_DELETED:
                 return views.document(_deletion_status(route, deleted))
-            return _json_response(view.one(deleted.record))
+            return views.json_response(view.one(deleted.record))
 
         return await self._run(request, route, respond)
 
@@ -228,7 +230,9 @@ class ResourceHandlers:
         options = await self._delete_options(request)
 
         def respond() -> web.Response:
-            return _json_response(view.page(self._store.delete_collection(route.endpoint, query.selection, options)))
+            return views.json_response(
+                view.page(self._store.delete_collection(route.endpoint, query.selection, options))
+            )
 
         return await self._run(request, route, respond)
 
@@ -266,10 +270,6 @@ def _report_warnings(warnings: tuple[str, ...], options: Options) -> None:
         raise errors.bad_request(f"error strict decoding patch: {', '.join(warnings)}")
     for warning in warnings if options.field_validation == "Warn" else ():
         options.warn(warning)
-
-
-def _json_response(text: bytes, status: int = 200) -> web.Response:
-    return web.Response(body=text, status=status, content_type="application/json")
 
 
 def _scale(route: Route, record: Record) -> web.Response:

@@ -10,7 +10,6 @@ import secrets
 import socket
 import stat
 from pathlib import Path
-from types import TracebackType
 
 import yaml
 from aiohttp import web
@@ -105,9 +104,7 @@ class ApiServer:
         await self.start()
         return self
 
-    async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    async def __aexit__(self, *_: object) -> None:
         await self.stop()
 
     async def start(self) -> None:
@@ -195,7 +192,7 @@ class ApiServer:
             return prefix
         scheme, _, token = (given or "").partition(" ")
         if scheme.lower() != "bearer" or not self._is_token(token.strip()):
-            raise errors.unauthorized()
+            raise ApiError.of(401, "Unauthorized", "Unauthorized")
         return prefix
 
     def _is_token(self, text: str) -> bool:
@@ -204,31 +201,31 @@ class ApiServer:
     def _document(self, parts: list[str], prefix: str) -> Raw | None:
         """Return a discovery or OpenAPI document, or `None` for a resource path. Raises `NoSuchPath`."""
         store = self.store
-        if parts == ["api"]:
-            return discovery.core_versions()
-        if parts == ["apis"]:
-            return discovery.groups(store)
-        if parts[0] == "api" and len(parts) == 2:
-            # An unknown version gets a Status in the core group, and plain text in other groups.
-            if (core := discovery.resources(store, "", parts[1])) is None:
-                raise errors.no_such_resource()
-            return core
-        if parts[0] == "apis" and len(parts) == 2:
-            return _found(discovery.group(store, parts[1]))
-        if parts[0] == "apis" and len(parts) == 3:
-            return _found(discovery.resources(store, parts[1], parts[2]))
-        return self._openapi(parts, prefix) if parts[0] == "openapi" else None
-
-    def _openapi(self, parts: list[str], prefix: str) -> Raw:
-        if parts == ["openapi", "v3"]:
-            return openapi.index(self.store, prefix)
-        if parts[:3] == ["openapi", "v3", "api"] and len(parts) == 4:
-            return _found(openapi.document(self.store, "", parts[3]))
-        if parts[:3] == ["openapi", "v3", "apis"] and len(parts) == 5:
-            return _found(openapi.document(self.store, parts[3], parts[4]))
-        if parts == ["openapi", "v2"]:
-            return openapi.swagger(self.store)
-        raise NoSuchPath
+        match parts:
+            case ["api"]:
+                return discovery.core_versions()
+            case ["api", version]:
+                # An unknown version gets a Status in the core group, and plain text in other groups.
+                if (core := discovery.resources(store, "", version)) is None:
+                    raise errors.no_such_resource()
+                return core
+            case ["apis"]:
+                return discovery.groups(store)
+            case ["apis", group]:
+                return _found(discovery.group(store, group))
+            case ["apis", group, version]:
+                return _found(discovery.resources(store, group, version))
+            case ["openapi", "v2"]:
+                return openapi.swagger(store)
+            case ["openapi", "v3"]:
+                return openapi.index(store, prefix)
+            case ["openapi", "v3", "api", version]:
+                return _found(openapi.document(store, "", version))
+            case ["openapi", "v3", "apis", group, version]:
+                return _found(openapi.document(store, group, version))
+            case ["openapi", *_]:
+                raise NoSuchPath
+        return None
 
 
 def _found(document: Raw | None) -> Raw:

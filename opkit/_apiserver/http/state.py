@@ -15,7 +15,6 @@ import sys
 import tempfile
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
-from types import TracebackType
 
 from opkit._apiserver.http.state_migration import Migration
 from opkit._apiserver.kinds import crds
@@ -187,9 +186,7 @@ class StateSaver:
         self._task = asyncio.create_task(self._save_on_changes())
         return self
 
-    async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    async def __aexit__(self, *_: object) -> None:
         if self._task is not None:
             self._task.cancel()
             await asyncio.wait([self._task])

@@ -6,7 +6,6 @@ Full objects are assembled from their stored JSON without decoding.
 
 import json
 from collections.abc import Iterator
-from typing import Protocol
 
 import yaml
 from aiohttp import web
@@ -22,16 +21,6 @@ from opkit.errors import ApiError
 
 JSON, YAML = "application/json", "application/yaml"
 _DUMPER = getattr(yaml, "CSafeDumper", yaml.SafeDumper)
-
-
-class ObjectView(Protocol):
-    """Render the objects of one kind in one response format: in full, as a Table or as metadata only."""
-
-    def one(self, record: Record) -> bytes: ...
-
-    def page(self, page: ListPage) -> bytes: ...
-
-    def event(self, type: str, record: Record) -> bytes: ...
 
 
 class FullView:
@@ -70,8 +59,7 @@ class TableView:
         return encode(self._table(page.records, _list_meta(page)))
 
     def event(self, type: str, record: Record) -> bytes:
-        table = self._table([record], {"resourceVersion": str(record.version)})
-        return encode({"type": type, "object": table}) + b"\n"
+        return any_event(type, self._table([record], {"resourceVersion": str(record.version)}))
 
     def _table(self, records: list[Record], meta: Raw) -> Raw:
         bodies = [self._endpoint.decode(record) for record in records]
@@ -95,7 +83,10 @@ class MetadataView:
         return encode({**head, "items": items})
 
     def event(self, type: str, record: Record) -> bytes:
-        return encode({"type": type, "object": tables.partial(self._endpoint.decode(record))}) + b"\n"
+        return any_event(type, tables.partial(self._endpoint.decode(record)))
+
+
+type ObjectView = FullView | TableView | MetadataView
 
 
 def choose(request: web.BaseRequest, endpoint: Endpoint, is_stream: bool = False) -> ObjectView:
@@ -164,5 +155,8 @@ def _list_meta(page: ListPage) -> Raw:
 
 
 def document(body: object, status: int = 200) -> web.Response:
-    text = json.dumps(body, separators=(",", ":")).encode()
-    return web.Response(body=text, status=status, content_type="application/json")
+    return json_response(json.dumps(body, separators=(",", ":")).encode(), status)
+
+
+def json_response(text: bytes, status: int = 200) -> web.Response:
+    return web.Response(body=text, status=status, content_type=JSON)

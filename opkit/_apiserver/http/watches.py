@@ -10,7 +10,6 @@ import binascii
 import contextlib
 import functools
 from collections.abc import Callable
-from typing import Protocol
 
 from aiohttp import web
 
@@ -126,14 +125,6 @@ class WatchStream:
         return self._query.bookmarks and left > 0 and self._store.version > self._start
 
 
-class _WatchTransport(Protocol):
-    async def open(self, request: web.BaseRequest) -> None: ...
-
-    async def send(self, events: list[bytes]) -> None: ...
-
-    async def close(self) -> web.StreamResponse: ...
-
-
 class _ChunkedTransport:
     def __init__(self) -> None:
         self._response = web.StreamResponse(headers={"Content-Type": "application/json", "Cache-Control": "no-cache"})
@@ -175,6 +166,9 @@ class WebSocketTransport:
         if self._listening is not None:
             await self._listening
         return self._socket
+
+
+type _WatchTransport = _ChunkedTransport | WebSocketTransport
 
 
 def _choose_transport(request: web.BaseRequest, on_close: Callable[[], None]) -> _WatchTransport:

@@ -67,7 +67,7 @@ class Collection:
         """Return the changes after this resourceVersion. Raises 410 if some of them were already discarded."""
         if version < self.floor:
             raise errors.expired(version, self.floor)
-        return self._history[bisect.bisect_right(self._history, version, key=_version_of) :]
+        return self._history[bisect.bisect_right(self._history, version, key=lambda change: change.version) :]
 
     def at(self, version: int, namespace: str | None = None, start: str = "") -> Iterator[Record]:
         """
@@ -123,7 +123,3 @@ class Collection:
     def close_watchers(self) -> None:
         for watcher in tuple(self._watchers):
             watcher.close()
-
-
-def _version_of(change: StoredChange) -> int:
-    return change.version

@@ -17,20 +17,22 @@ from opkit._kubemodel import decoding
 from opkit.errors import ApiError
 
 _KIND = Kind(group="policy", plural="evictions", kind="Eviction", versions=(KindVersion("v1"), KindVersion("v1beta1")))
-EVICTION = _KIND.preferred
+_EVICTION = _KIND.preferred
 """The kind and version of an eviction request's body. Evictions have no URL of their own."""
 
 _STATUS = Options(manager="kube-apiserver", subresource="status")
 
 
 _V1 = (KindVersion("v1"),)
-BINDING = Kind(group="", plural="pods/binding", kind="Binding", versions=_V1).preferred
-TOKEN_REQUEST = Kind(group="authentication.k8s.io", plural="tokenrequests", kind="TokenRequest", versions=_V1).preferred
+_BINDING = Kind(group="", plural="pods/binding", kind="Binding", versions=_V1).preferred
+_TOKEN_REQUEST = Kind(
+    group="authentication.k8s.io", plural="tokenrequests", kind="TokenRequest", versions=_V1
+).preferred
 
 _AUDIENCE = "https://kubernetes.default.svc"
 
 
-def evict(context: WriteContext, pods: Endpoint, name: str, namespace: str | None, body: Raw, options: Options) -> Raw:
+def _evict(context: WriteContext, pods: Endpoint, name: str, namespace: str | None, body: Raw, options: Options) -> Raw:
     """Evict a Pod and return the Status. Raises 429 if its PodDisruptionBudget allows no disruption."""
     deletion = _parse_eviction(body, name, namespace)
     deletion = dataclasses.replace(deletion, dry_run=deletion.dry_run or options.dry_run)
@@ -59,10 +61,10 @@ def evict(context: WriteContext, pods: Endpoint, name: str, namespace: str | Non
 
 def _parse_eviction(body: Raw, name: str, namespace: str | None) -> DeleteOptions:
     """Validate an Eviction and return its `deleteOptions`. Raises 400 if it is invalid."""
-    version, kind = body.get("apiVersion") or EVICTION.api_version, body.get("kind") or _KIND.kind
+    version, kind = body.get("apiVersion") or _EVICTION.api_version, body.get("kind") or _KIND.kind
     if kind != _KIND.kind or version not in ("policy/v1", "policy/v1beta1"):
         raise errors.bad_request(f'{kind} in version "{version}" cannot be handled as a Eviction')
-    with errors.converting_decode_errors(EVICTION):
+    with errors.converting_decode_errors(_EVICTION):
         meta = metadata.clean(body, [])
     if meta.get("namespace", namespace) != namespace:
         raise errors.namespace_mismatch()
@@ -120,37 +122,37 @@ def _violation(cause: str, retry_after: float | None = None) -> ApiError:
     return ApiError.of(429, "TooManyRequests", message, details=details, retry_after=retry_after)
 
 
-def bind(context: WriteContext, pods: Endpoint, name: str, namespace: str | None, body: Raw, options: Options) -> Raw:
+def _bind(context: WriteContext, pods: Endpoint, name: str, namespace: str | None, body: Raw, options: Options) -> Raw:
     """Assign a Pod to a node and return the Status. Raises 409 if it is already assigned."""
     record = context.get(pods, name, namespace)
-    target = _parse(BINDING, "core.v1.Binding", body, record).get("target") or {}
+    target = _parse(_BINDING, "core.v1.Binding", body, record).get("target") or {}
     if not target.get("name"):
-        raise errors.invalid(BINDING.kind, name, [errors.required("target.name")])
+        raise errors.invalid(_BINDING.kind, name, [errors.required("target.name")])
     if node := record.body()["spec"].get("nodeName"):
-        raise errors.conflict(BINDING.kind, name, f'pod {name} is already assigned to node "{node}"')
+        raise errors.conflict(_BINDING.kind, name, f'pod {name} is already assigned to node "{node}"')
     condition = {"type": "PodScheduled", "status": "True", "lastTransitionTime": context.stamps.time()}
     change = {"spec": {"nodeName": target["name"]}, "status": {"conditions": [condition]}}
     patch(context, pods, name, namespace, change, "strategic", dataclasses.replace(options, warnings=()))
     return {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "code": 201}
 
 
-def issue_token(
+def _issue_token(
     context: WriteContext, accounts: Endpoint, name: str, namespace: str | None, body: Raw, options: Options
 ) -> Raw:
     """Return a TokenRequest with a random token, which this server does not accept as a credential."""
     record = context.get(accounts, name, namespace)
-    spec = _parse(TOKEN_REQUEST, "authentication.v1.TokenRequest", body, record).get("spec") or {}
+    spec = _parse(_TOKEN_REQUEST, "authentication.v1.TokenRequest", body, record).get("spec") or {}
     spec["audiences"] = spec.get("audiences") or [_AUDIENCE]
     seconds = spec["expirationSeconds"] = 3600 if spec.get("expirationSeconds") is None else spec["expirationSeconds"]
     if not 600 <= seconds <= 2**32:
         limit = "less than 10 minutes" if seconds < 600 else "larger than 2^32 seconds"
         cause = errors.bad_value("spec.expirationSeconds", seconds, f"may not specify a duration {limit}")
-        raise errors.invalid(TOKEN_REQUEST.kind, name, [cause])
+        raise errors.invalid(_TOKEN_REQUEST.kind, name, [cause])
     now = context.stamps.time()
     expiry = datetime.datetime.fromisoformat(now) + datetime.timedelta(seconds=seconds)
     return {
-        "kind": TOKEN_REQUEST.kind.kind,
-        "apiVersion": TOKEN_REQUEST.api_version,
+        "kind": _TOKEN_REQUEST.kind.kind,
+        "apiVersion": _TOKEN_REQUEST.api_version,
         "metadata": {"name": name, "namespace": namespace, "uid": record.uid, "creationTimestamp": now},
         "spec": spec,
         "status": {"token": context.stamps.uid(), "expirationTimestamp": f"{expiry:%Y-%m-%dT%H:%M:%SZ}"},
@@ -171,3 +173,7 @@ def _parse(request: Endpoint, type: str, body: Raw, parent: Record) -> Raw:
         message = f"Precondition failed: UID in precondition: {meta['uid']}, UID in object meta: {parent.uid}"
         raise errors.conflict(request.kind, parent.name, message)
     return found
+
+
+POSTS = {"binding": (_bind, _BINDING), "eviction": (_evict, _EVICTION), "token": (_issue_token, _TOKEN_REQUEST)}
+"""The subresources that accept only a POST, each with its function and the kind of its body."""

@@ -5,12 +5,15 @@ Credentials are reloaded when their files change, once a minute if reloading is 
 when the server rejects them. Repeated rejections cause exponential backoff.
 """
 
+import asyncio
+import concurrent.futures
 import dataclasses
 import datetime
 import os
 import threading
 import time
 from collections.abc import Callable, Sequence
+from typing import Any
 
 from opkit._core.timing.clock import time_of_day
 from opkit._logging import get_logger
@@ -185,6 +188,21 @@ class CredentialCache[T]:
             expiration = expiration.replace(tzinfo=datetime.UTC)
         left = (expiration - self._wall()).total_seconds()
         return self._now() + left if left > 0 else None
+
+
+async def in_daemon_thread[T](function: Callable[..., T], *arguments: Any) -> T:
+    """Call a function in a new thread, which neither waits behind busy handlers nor delays the process's exit."""
+    result: concurrent.futures.Future[T] = concurrent.futures.Future()
+    result.set_running_or_notify_cancel()
+
+    def run() -> None:
+        try:
+            result.set_result(function(*arguments))
+        except BaseException as error:
+            result.set_exception(error)
+
+    threading.Thread(target=run, name="opkit-login", daemon=True).start()
+    return await asyncio.wrap_future(result)
 
 
 def _signature(files: Sequence[str]) -> _Signature:

@@ -1,9 +1,7 @@
 """Keep the credentials of a handler's client up to date: rotated tokens and certificates, and a retry after a 401."""
 
-import asyncio
 import atexit
 import base64
-import concurrent.futures
 import contextlib
 import os
 import tempfile
@@ -12,6 +10,7 @@ from collections.abc import Callable
 from typing import Any, Protocol
 
 from opkit._client.auth.connection_info import ConnectionInfo
+from opkit._client.auth.credential_cache import in_daemon_thread
 from opkit._client.transport.fence import Fence, is_write
 from opkit._client.transport.responses import ServerWarnings
 
@@ -81,21 +80,6 @@ class ClientCredentials:
             if not is_rejected(response):
                 self.source.mark_accepted()
         return response
-
-
-async def in_daemon_thread[T](function: Callable[..., T], *arguments: Any) -> T:
-    """Call a function in a new thread, which neither waits behind busy handlers nor delays the process's exit."""
-    result: concurrent.futures.Future[T] = concurrent.futures.Future()
-    result.set_running_or_notify_cancel()
-
-    def run() -> None:
-        try:
-            result.set_result(function(*arguments))
-        except BaseException as error:
-            result.set_exception(error)
-
-    threading.Thread(target=run, name="opkit-login", daemon=True).start()
-    return await asyncio.wrap_future(result)
 
 
 def _certificate_file(path: Any, data: str | bytes | None) -> str | None:

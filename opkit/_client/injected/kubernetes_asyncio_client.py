@@ -14,8 +14,9 @@ from aiohttp.base_protocol import BaseProtocol
 from kubernetes_asyncio import client
 
 from opkit._client.auth.connection_info import ConnectionInfo, identity_headers
+from opkit._client.auth.credential_cache import in_daemon_thread
 from opkit._client.injected.configuration import configure, set_token
-from opkit._client.injected.credentials import ClientCredentials, in_daemon_thread
+from opkit._client.injected.credentials import ClientCredentials
 from opkit._client.injected.writes import OnWrite, is_rejection, parse_write
 from opkit._client.transport.http import Response
 from opkit._client.transport.sessions import HttpSessions

@@ -57,7 +57,7 @@ class HttpSessions:
         self.retired = [session for session in self.retired if session not in over]
         for session in over:
             # A login handler may have returned the same aiohttp session twice.
-            if not any(_is_same(session, other) for other in (*self.current, *self.retired)):
+            if all(session.transport.session is not one.transport.session for one in (*self.current, *self.retired)):
                 await session.transport.close()
 
     async def close(self) -> None:
@@ -77,10 +77,6 @@ def _host(info: ConnectionInfo) -> str:
         "the credentials can't be used: the server URL must have the form https://HOST[:PORT] or http://HOST[:PORT], "
         "with special characters in a password percent-encoded"
     )
-
-
-def _is_same(one: Session, other: Session) -> bool:
-    return one.transport.session is other.transport.session
 
 
 def _transport(info: ConnectionInfo, connect: float | None, fence: Fence | None) -> Transport:

@@ -168,7 +168,7 @@ class _Exchange:
 async def _watch(connection: Connection, request: Request, sent: ApiRequest, deadline: float | None) -> Response:
     """Open a watch, and start the task that adds its events to the response."""
     store, resource = connection.store, sent.resource
-    endpoint = store.endpoint(resource.group, resource.version, resource.plural)
+    endpoint = store.endpoint_for(resource)
     query = urls.parse_list(request.as_aiohttp(), sent.namespace, store.shards)
     response, version = Response(200), query.version or store.version
     if query.initial_events:

@@ -7,6 +7,7 @@ from pathlib import Path
 from opkit._apiserver.store import ClusterStore
 from opkit._cli.installation_options import project_installation
 from opkit._core.api import namespace_patterns
+from opkit._core.api.resource import CRDS
 from opkit._generate.deployment_options.installation import Installation
 from opkit._generate.kinds import Kinds, RbacKind, kind_of
 from opkit._generate.rbac.observed import granted_rules
@@ -14,7 +15,6 @@ from opkit._generate.rbac.rules import RoleScope, Rule
 from opkit._generate.rbac.usage import UnusableUsage, Usage
 from opkit._registry.plan.plan import Plan
 from opkit._runtime.handlers.run import current_run
-from opkit.testing._crds import crds_of
 from opkit.testing._usage import REQUESTS, Attributes
 
 # Kubernetes binds every authenticated user to the ClusterRole system:basic-user.
@@ -74,7 +74,9 @@ class GeneratedRoles:
 
     def _read_new_crds(self) -> bool:
         """Note the kinds of the CRDs that have changed in the cluster, and return whether there are any."""
-        records = [crd for crd in self._store.records(crds_of(self._store)) if crd.version not in self._crd_versions]
+        records = [
+            crd for crd in self._store.records(self._store.endpoint_for(CRDS)) if crd.version not in self._crd_versions
+        ]
         self._crd_versions.update(crd.version for crd in records)
         self._custom_kinds[:0] = [kind_of(crd.body(), is_external=True) for crd in records]
         return bool(records)

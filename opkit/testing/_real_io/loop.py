@@ -23,14 +23,7 @@ from typing import Any
 from opkit.testing._callers import calling_line, current_handler, is_debugging, waiting_frame
 from opkit.testing._collectors import current_process
 from opkit.testing._jobs import Job, Workers, call_into, in_handler_thread
-from opkit.testing._real_io.futures import (
-    Kind,
-    Recorded,
-    RecordedTask,
-    Wait,
-    running_task,
-    waits_of,
-)
+from opkit.testing._real_io.futures import Kind, Recorded, RecordedTask, Wait, running_task, waits_of
 from opkit.testing._real_io.holds import LIKELY, Hold, Holds
 from opkit.testing._real_io.process_pools import call_as_pickled, pickles_calls
 from opkit.testing._real_io.resources import Resources, borrowed

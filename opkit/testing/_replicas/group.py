@@ -37,7 +37,6 @@ from opkit.testing._gates import Gates
 from opkit.testing._harness import STARTUP_TIMEOUT, Harness
 from opkit.testing._load_once import ModuleNames
 from opkit.testing._process import PERIODIC, RESYNCS, Process
-from opkit.testing._references import endpoint_of
 from opkit.testing._replicas.leases import Lease
 from opkit.testing._replicas.network import Network, NetworkConnection, SimulatedApiServer, Timeline
 from opkit.testing._replicas.replica import Replica
@@ -147,7 +146,7 @@ class ReconcileTracker(Observer):
     def missing(self, store: ClusterStore, plan: Plan) -> Iterator[str]:
         for one in plan.resources:
             for found in one.resource.select(store.resources())[:1]:
-                endpoint = endpoint_of(store, found)
+                endpoint = store.endpoint_for(found)
                 for record in store.list(endpoint, Selection()).records:
                     body = endpoint.decode(record)
                     for controller in one.controllers:

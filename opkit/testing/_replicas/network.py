@@ -28,7 +28,7 @@ from opkit._apiserver.webhooks.exchange import Exchange
 from opkit._client.timeouts import DISCOVERY_TIMEOUT, REQUEST_TIMEOUT
 from opkit._core.api.body import identity
 from opkit._core.api.protocol import ApiRequest, Batch, Lookups, Topology
-from opkit._core.api.resource import Resource, ResourceSelector
+from opkit._core.api.resource import CRDS, Resource, ResourceSelector
 from opkit._runtime.handlers.run import current_run
 from opkit._runtime.protection.usage_graph import is_in_use_finalizer
 from opkit.errors import ApiError
@@ -278,6 +278,8 @@ def _closed() -> ApiError:
     return ApiError.of(0, message="the connection was closed")
 
 
+_DISCOVERY = ApiRequest("discover", CRDS)
+
 OnWrite = Callable[[str, str, str | None, Any], None]
 """
 A callback for each executed API write. It gets the verb, the resource's plural, the UID of the object being reconciled
@@ -357,10 +359,7 @@ class NetworkConnection(ProcessConnection):
                 message.closed = self._server.now
 
     async def discover[T](self, read: Callable[[], T]) -> T:
-        return await self._request(self._discovery_request(), lambda _: read())
-
-    def _discovery_request(self) -> ApiRequest:
-        return ApiRequest("discover", self.store.endpoint(*topology.WATCHED[0]).resource())
+        return await self._request(_DISCOVERY, lambda _: read())
 
     def request_now[T](self, request: ApiRequest, execute: Execute[T]) -> T:
         REQUESTS.note(request)
@@ -444,15 +443,12 @@ class NetworkConnection(ProcessConnection):
                         last = current
                         feed.send(current)
 
-                watchers: list[Watcher] = []
-                for names in topology.WATCHED:
-                    endpoint = self.store.endpoint(*names)
-                    watchers.append(self.store.watch(endpoint, Selection(), self.store.version, pump))
+                watchers = topology.watch(self.store, pump)
                 feed.open(watchers)
                 stack.enter_context((lookups or Lookups()).notifying(pump))
                 pump()
 
-            await self._request(self._discovery_request(), start, DISCOVERY_TIMEOUT)
+            await self._request(_DISCOVERY, start, DISCOVERY_TIMEOUT)
             while (item := await inbox.next(None)) is not None:
                 yield item
 

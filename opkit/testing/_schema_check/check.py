@@ -47,8 +47,6 @@ from opkit.testing._schema_check.variants import (
 Replay = Callable[[int], contextlib.AbstractContextManager[tuple[Harness, Wait]]]
 """Opens a new cluster, and replays the test's steps there. The number selects other UIDs and times."""
 
-"""Yields the findings, and adds remarks to a list. The flag says whether it follows the operator's schedules."""
-
 # The runs that show which values are random. With fewer, a choice among a few values often looks constant.
 _SAMPLES = 5
 _MAX_CHILDREN = 100

@@ -13,9 +13,8 @@ from opkit._core.api.patches import merged
 from opkit._core.reconcile.triggers import Trigger
 from opkit.errors import ApiError
 from opkit.testing._cluster_state import ACTIVITY_KINDS, Key, State
-from opkit.testing._convergence import time_for_intervals
 from opkit.testing._harness import Harness
-from opkit.testing._process import RESYNCS
+from opkit.testing._process import RESYNCS, time_for_intervals
 from opkit.testing._references import Handle
 from opkit.testing._schema_check.progress import Progress
 from opkit.testing._schema_check.results import Result, judge

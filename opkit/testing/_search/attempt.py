@@ -19,7 +19,6 @@ from opkit.testing._failures import NotSettled
 from opkit.testing._hooks import Hooks, Interference, MethodCall, describe_request, is_plain_list
 from opkit.testing._process import Process
 from opkit.testing._recorder import describe_call
-from opkit.testing._references import endpoint_of
 from opkit.testing._search import missed_states
 from opkit.testing._search.expectations import Comparison, Expectations, find_swapped_value
 from opkit.testing._search.faults import Fault, Outage
@@ -132,9 +131,9 @@ class Attempt(Hooks):
             case "lost-response":
                 return Interference(faults.Fault(reply_lost=True))
         # A real conflict comes with the other client's watch event, on which an operator may rely.
-        endpoint = endpoint_of(self._controls.store, request.resource)
-        namespace = request.namespace if request.resource.namespaced else None
-        return Interference(before=lambda: self._controls.store.touch(endpoint, request.name or "", namespace))
+        store = self._controls.store
+        endpoint = store.endpoint_for(request.resource)
+        return Interference(before=lambda: store.touch(endpoint, request.name or "", request.namespace))
 
     def _note_fault(self) -> None:
         self.has_injected = True

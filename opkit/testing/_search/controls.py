@@ -11,10 +11,9 @@ from opkit._core.reconcile.triggers import Trigger
 from opkit._crd.library_objects import is_library_object
 from opkit._registry.plan.parts import Handler, KopfHandler
 from opkit.testing._cluster_state import Key
-from opkit.testing._convergence import time_for_intervals
 from opkit.testing._hooks import Hooks, MethodCall
 from opkit.testing._injector import FakeEventInjector
-from opkit.testing._process import RESYNCS, Process
+from opkit.testing._process import RESYNCS, Process, time_for_intervals
 from opkit.testing._real_io.loop import RealIOLoop
 
 RECOVERY_TIME = 600.0

@@ -14,7 +14,6 @@ from opkit.testing._callers import caller, location
 from opkit.testing._cluster_state import Key, State
 from opkit.testing._hooks import Hooks, Interference, MethodCall, describe_request, has_version
 from opkit.testing._recorder import KOPF
-from opkit.testing._references import endpoint_of
 from opkit.testing._search.tracer import Position, Tracer
 
 _OWN_FAULTS = {
@@ -155,18 +154,10 @@ class RecordingHooks(Hooks):
         return {(kind.plural, record.version) for kind, record in self._controls.store.all_records()}
 
     def on_request(self, request: ApiRequest) -> Interference | None:
-        resource = request.resource
+        store, resource = self._controls.store, request.resource
         exists = False
-        if (
-            request.name
-            and (kind := self._controls.store.kind_at(resource.kind_key))
-            and kind.endpoint(resource.version)
-        ):
-            namespace = request.namespace if resource.namespaced else None
-            exists = (
-                self._controls.store.find(endpoint_of(self._controls.store, resource), request.name, namespace)
-                is not None
-            )
+        if request.name and (kind := store.kind_at(resource.kind_key)) and kind.endpoint(resource.version):
+            exists = store.find(store.endpoint_for(resource), request.name, request.namespace) is not None
         action = describe_request(request, exists)
         where = self._tracer.request_line or self._handler_for(request)
         repetition = self._repetitions[self._tracer.position, action, where]

@@ -49,7 +49,7 @@ class Connection(ProcessConnection):
             if request.namespace in self.world.read_only and verb != "get":
                 raise opkit.ApiError.of(403, message="the namespace rejects writes")
             try:
-                response = oracle.execute(record, lambda: execute(self._endpoint(resource)))
+                response = oracle.execute(record, lambda: execute(self.store.endpoint_for(resource)))
             finally:
                 self.world.reach(f"{what} done")
                 await self._travel(f"slow response: {what}")
@@ -61,7 +61,10 @@ class Connection(ProcessConnection):
         is_primary, is_listing = scope.resource.plural == "widgets", since is None
         if is_listing and cached and is_primary and self.world.oracle.versions:
             # A server whose watch cache is behind returns an old list, and the later changes only slowly.
-            old, endpoint = self.world.random.choice(self.world.oracle.versions[-12:]), self._endpoint(scope.resource)
+            old, endpoint = (
+                self.world.random.choice(self.world.oracle.versions[-12:]),
+                self.store.endpoint_for(scope.resource),
+            )
             yield Mark.BEGIN_LIST
             yield [
                 ("LISTED", endpoint.decode(one)) for one in self.store.list(endpoint, Selection(), exactly=old).records
