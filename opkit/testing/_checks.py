@@ -24,8 +24,8 @@ from opkit.testing._cluster_state import (
     report_unused,
     snapshot,
 )
-from opkit.testing._convergence import History, Step, by_name, copied
 from opkit.testing._harness import Harness
+from opkit.testing._history import History, Step, by_name, copied
 from opkit.testing._manifests import Manifests
 from opkit.testing._process import PERIODIC, RESYNCS, Process, time_for_intervals
 from opkit.testing._recorder import Recorder

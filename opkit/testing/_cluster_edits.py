@@ -30,8 +30,8 @@ from opkit._registry.plan.plan import Plan
 from opkit.errors import ApiError, NotFound
 from opkit.testing import _statuses
 from opkit.testing._cluster_state import EVENT_KINDS
-from opkit.testing._convergence import recorded
 from opkit.testing._guesses import PlaceholderCrds
+from opkit.testing._history import recorded
 from opkit.testing._hooks import Hooks
 from opkit.testing._manifests import Manifests, apply_patch, read_manifests
 from opkit.testing._recorder import Recorder

@@ -17,7 +17,7 @@ from opkit.testing._guesses import PlaceholderCrds
 from opkit.testing._usage import REQUESTS, Attributes, of_request
 lazy from opkit.testing._http import client
 lazy from opkit.testing._http.messages import Response
-lazy from opkit.testing._rbac.authorizer import Authorizer
+lazy from opkit.testing._rbac import Authorizer
 
 
 class ProcessConnection(SimulatedCluster):

@@ -17,10 +17,10 @@ from opkit._core.config.settings import Settings
 from opkit._registry.plan.simulated_webhooks import registration
 from opkit.errors import OpkitError
 from opkit.testing import _hints
-from opkit.testing._convergence import History
 from opkit.testing._crds import define
 from opkit.testing._failures import verify
 from opkit.testing._guesses import named_resources
+from opkit.testing._history import History
 from opkit.testing._hooks import MethodCall
 from opkit.testing._load_once import ModuleNames
 from opkit.testing._observations import Records
@@ -34,8 +34,7 @@ from opkit.testing._virtual_time import VirtualLoop
 from opkit.testing._wall_clock import START
 from opkit.testing._webhooks import WebhookControls, WebhookTransport
 lazy from opkit.testing._kopf import KopfGlobals
-lazy from opkit.testing._rbac.authorizer import Authorizer
-lazy from opkit.testing._rbac.roles import GeneratedRoles
+lazy from opkit.testing._rbac import Authorizer, GeneratedRoles
 lazy from opkit.testing._real_io.loop import RealIOLoop
 
 STARTUP_TIMEOUT = 600.0

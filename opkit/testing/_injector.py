@@ -28,10 +28,10 @@ from opkit._endpoints.metrics.values import value_of
 from opkit.testing import _checks
 from opkit.testing._cluster_edits import as_received
 from opkit.testing._connection import ProcessConnection
-from opkit.testing._convergence import recorded
 from opkit.testing._failures import REQUEUE_HINT, NotSettled
 from opkit.testing._gates import Gates
 from opkit.testing._harness import STARTUP_TIMEOUT, Harness
+from opkit.testing._history import recorded
 from opkit.testing._hooks import InterceptedConnection, MethodCall
 from opkit.testing._load_once import ModuleNames
 from opkit.testing._manifests import Manifests

@@ -29,8 +29,7 @@ from opkit.testing._collectors import Collectors
 from opkit.testing._libraries.destination import reading_during_import
 from opkit.testing._libraries.redirect import Redirect
 from opkit.testing._load_once import LoadOnce, ModuleNames, explaining_second_load
-from opkit.testing._patches import patches_of, replace_attributes, watch, without_patches
-from opkit.testing._rerun import run_again
+from opkit.testing._rerun import patches_of, replace_attributes, run_again, watch, without_patches
 from opkit.testing._wall_clock import WallClock
 lazy from opkit._apiserver.store import ClusterStore
 lazy from opkit.testing._process import Process

@@ -12,18 +12,15 @@ from typing import Any
 from opkit._apiserver.builtins.formats import Format
 from opkit._apiserver.errors import bad_value, duplicate, required, too_long, too_many
 from opkit._apiserver.validation import (
-    autoscalers,
     containers,
     fields,
-    ingresses,
     jobs,
+    networking,
     objects,
     pods,
-    quotas,
     resources,
     scheduling,
     security,
-    services,
     volumes,
     workloads,
 )
@@ -32,17 +29,14 @@ from opkit._core.api.body import Raw
 from opkit._kubemodel.types import Field, named
 
 _CHECKS: dict[str, Check] = {
-    **autoscalers.CHECKS,
     **containers.CHECKS,
-    **ingresses.CHECKS,
     **jobs.CHECKS,
     **objects.CHECKS,
     **pods.CHECKS,
-    **quotas.CHECKS,
     **resources.CHECKS,
     **scheduling.CHECKS,
     **security.CHECKS,
-    **services.CHECKS,
+    **networking.CHECKS,
     **volumes.CHECKS,
     **workloads.CHECKS,
 }

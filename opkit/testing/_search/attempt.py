@@ -19,7 +19,7 @@ from opkit.testing._failures import NotSettled
 from opkit.testing._hooks import Hooks, Interference, MethodCall, describe_request, is_plain_list
 from opkit.testing._process import Process
 from opkit.testing._recorder import describe_call
-from opkit.testing._search import missed_states
+from opkit.testing._search import skips
 from opkit.testing._search.expectations import Comparison, Expectations, find_swapped_value
 from opkit.testing._search.faults import Fault, Outage
 from opkit.testing._search.recording import Step
@@ -287,10 +287,10 @@ class Attempt(Hooks):
     def _allow_for_missed_state(self) -> None:
         """Stop comparing the counters that stay behind, and skip the attempt if a rule explains the rest."""
         facts = self._expectations.missed_state(self._tracer.position, self.comparison.wrong, self._between)
-        self._counters |= missed_states.lagging_counters(facts)
+        self._counters |= skips.lagging_counters(facts)
         self.comparison = self._compare()
         facts = dataclasses.replace(facts, wrong=self.comparison.wrong)
-        if facts.wrong and (skip := missed_states.explain(facts)):
+        if facts.wrong and (skip := skips.explain(facts)):
             raise AttemptSkipped(skip.rule, skip.evidence)
 
     def _compare(self) -> Comparison:

@@ -5,8 +5,8 @@ import dataclasses
 from collections.abc import Collection, Sequence
 
 from opkit.testing._cluster_state import MISSING, Difference, Key, Path, RandomValues, State, value_at
-from opkit.testing._search.missed_states import MissedState
 from opkit.testing._search.recording import Recording, Step
+from opkit.testing._search.skips import MissedState
 from opkit.testing._search.tracer import Position
 
 

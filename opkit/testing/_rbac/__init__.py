@@ -1,1 +1,0 @@
-"""Check the requests of an operator under test against the RBAC rules of `opkit generate`."""
