@@ -143,8 +143,7 @@ class SimulatedCluster(ClusterApi):
         patch = payloads.checked_patch(request.patch_type, body, endpoint.kind.is_builtin)
         if subresource == "scale":
             record = store.get(endpoint, name, namespace)
-            wanted = scale.patched(endpoint, record, patch, request.patch_type)
-            return scale.read(endpoint, scale.write(store, endpoint, record, wanted, options)), False
+            return scale.read(endpoint, scale.patch(store, endpoint, record, patch, request.patch_type, options)), False
         return endpoint.decode(store.patch(endpoint, name, namespace, patch, request.patch_type, options)), False
 
     async def resolve(self, selector: ResourceSelector) -> Resource:

@@ -50,16 +50,16 @@ def write(store: ClusterStore, endpoint: Endpoint, record: Record, scale: Any, o
         new = admission.mutate(new, old) or new
         replicas = _replicas(new)
         admission.validate(new, old)
-    patch: Any = replicas
+    change: Any = replicas
     for name in reversed(jsonpath.names(_paths(endpoint)["specReplicasPath"])):
-        patch = {name: patch}
+        change = {name: change}
     meta = scale.get("metadata") if isinstance(scale, dict) else None
     if isinstance(meta, dict) and isinstance(meta.get("resourceVersion"), str):
-        patch["metadata"] = {"resourceVersion": meta["resourceVersion"]}
+        change["metadata"] = {"resourceVersion": meta["resourceVersion"]}
     plain = Options(manager=options.manager, dry_run=options.dry_run)
     # The webhooks of the main resource are not called.
     with store.webhooks.dispatcher.admitted():
-        return store.patch(endpoint, record.name, record.namespace or None, patch, "merge", plain)
+        return store.patch(endpoint, record.name, record.namespace or None, change, "merge", plain)
 
 
 def _replicas(scale: Any) -> int:
@@ -70,14 +70,14 @@ def _replicas(scale: Any) -> int:
     return replicas
 
 
-def patched(endpoint: Endpoint, record: Record, patch: Any, type: str) -> Raw:
-    """Return an object's Scale with a patch applied. Raises 400 or 422 if the result is not its Scale."""
+def patch(store: ClusterStore, endpoint: Endpoint, record: Record, change: Any, type: str, options: Options) -> Record:
+    """Patch an object's Scale. Raises 400 or 422 if the result is not its Scale."""
     current = read(endpoint, record)
-    scale = patches.apply_json_patch(current, patch) if type == "json" else patches.apply_merge_patch(current, patch)
+    scale = patches.apply_json_patch(current, change) if type == "json" else patches.apply_merge_patch(current, change)
     with errors.converting_decode_errors(_SCALE, scale):
         decoded = decoding.decode("autoscaling.v1.Scale", scale, [])
     check_identity(endpoint, record, decoded.get("metadata", {}), is_patch=True)
-    return scale
+    return write(store, endpoint, record, scale, options)
 
 
 def _paths(endpoint: Endpoint) -> dict[str, str]:

@@ -95,7 +95,7 @@ class PlaceholderCrds:
             self._made.pop(real.key, None)  # the test has deleted it
             return write(store)
         for selector in (one for guess in guesses for one in self._users(guess)):
-            if not selector.select(_resources(real)):
+            if not selector.select(real.resources):
                 raise _cannot_replace(real, f"it does not serve {selector}, which a handler uses; {_served(real)}")
         for other in store.kinds():
             if other not in guesses and not other.is_plain_storage and _conflicts(other, real):
@@ -116,7 +116,7 @@ class PlaceholderCrds:
         if _conflicts(guess, real):
             return True
         users = self._users(guess) or [self._made[guess.key]]
-        return all(any(map(one.matches_kind, _resources(real))) for one in users)
+        return all(any(map(one.matches_kind, real.resources)) for one in users)
 
     def _users(self, guess: Kind) -> list[ResourceSelector]:
         """Return the names under which handlers use a placeholder."""
@@ -171,7 +171,7 @@ class PlaceholderCrds:
         crds = self._store.endpoint_for(CRDS)
         name = body["metadata"]["name"]
         for other in self._store.kinds():
-            is_named = other.key == (group, plural) or any(map(selector.matches_kind, _resources(other)))
+            is_named = other.key == (group, plural) or any(map(selector.matches_kind, other.resources))
             if is_named and other.key not in self._made and other.has_crd:
                 raise ManifestError(
                     f"the CRD {other.qualified} does not serve {selector}, which a handler uses; {_served(other)}"
@@ -205,10 +205,6 @@ def _defined_by(write: Callable[[ClusterStore], object]) -> Kind | None:
 def _plain_storage(group: str, name: str) -> Kind | None:
     """Return the built-in kind with this API group and name, if the simulated server only stores it."""
     return next((kind for kind in plain_storage_kinds() if kind.group == group and name.lower() in kind.names), None)
-
-
-def _resources(kind: Kind) -> list[Resource]:
-    return [endpoint.resource() for version in kind.served_versions if (endpoint := kind.endpoint(version))]
 
 
 def _conflicts(one: Kind, other: Kind) -> bool:

@@ -16,10 +16,10 @@ from opkit._core.api import namespace_patterns
 from opkit._core.config.settings import Settings
 from opkit._registry.plan.simulated_webhooks import registration
 from opkit.errors import OpkitError
-from opkit.testing import _hints
 from opkit.testing._crds import define
 from opkit.testing._failures import verify
 from opkit.testing._guesses import named_resources
+from opkit.testing._hints import about_loads, about_threads, with_causes
 from opkit.testing._history import History
 from opkit.testing._hooks import MethodCall
 from opkit.testing._load_once import ModuleNames
@@ -288,13 +288,13 @@ class Harness(Records, abc.ABC):
         if error is not None and any(error is loop.timeout for loop in self._loops):
             return []  # it names its cause
         crashes = [crash for process in self._processes() if (crash := process.error()) not in (None, error)]
-        errors = _hints.with_causes([error, *crashes, *(call.error for call in self._recorder.calls)])
+        errors = with_causes([error, *crashes, *(call.error for call in self._recorder.calls)])
         hints = [f"the operator has exited: {crash}" for crash in crashes]
         hints += sorted({hint for loop in self._loops for hint in loop.hints})
         with contextlib.suppress(Exception):  # this inspects arbitrary objects, and must not hide the failure
-            hints += _hints.about_loads(self._code.modules(), errors)
+            hints += about_loads(self._code.modules(), errors)
         if not self._real_io:
-            hints += _hints.about_threads(self._loops, errors)
+            hints += about_threads(self._loops, errors)
         elif len(self._loops) > 1:
             hints.append("replicas share global variables, so keep each one's connections in `memo`")
         return hints

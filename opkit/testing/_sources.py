@@ -26,13 +26,12 @@ from opkit._registry.loader.isolation import Load
 from opkit._registry.loader.source_files import file_of, files_of
 from opkit._registry.registry import Registry
 from opkit.testing._collectors import Collectors
-from opkit.testing._libraries.destination import reading_during_import
+from opkit.testing._libraries.destination import Process, reading_during_import
 from opkit.testing._libraries.redirect import Redirect
 from opkit.testing._load_once import LoadOnce, ModuleNames, explaining_second_load
 from opkit.testing._rerun import patches_of, replace_attributes, run_again, watch, without_patches
 from opkit.testing._wall_clock import WallClock
 lazy from opkit._apiserver.store import ClusterStore
-lazy from opkit.testing._process import Process
 
 _KOPF_DECORATOR = re.compile(rb"@kopf\.")
 

@@ -202,8 +202,7 @@ class ResourceHandlers:
                 return views.json_response(view.one(record), 201 if is_new else 200)
             if route.subresource == "scale":
                 record = self._store.get(route.endpoint, name, route.namespace)
-                patched = scale.patched(route.endpoint, record, patch, type)
-                return _scale(route, scale.write(self._store, route.endpoint, record, patched, options))
+                return _scale(route, scale.patch(self._store, route.endpoint, record, patch, type, options))
             record = self._store.patch(route.endpoint, name, route.namespace, patch, type, options)
             return views.json_response(view.one(record))
 

@@ -14,7 +14,7 @@ import itertools
 import math
 import random
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from typing import Any, Protocol
+from typing import Any
 
 from opkit._apiserver.storage.watchers import Selection
 from opkit._apiserver.store import ClusterStore
@@ -67,37 +67,22 @@ class Overlap(OpkitError):
     """
 
 
-class Worker(Protocol):
-    """Describe the part of a replica that is needed to detect two replicas handling the same object."""
-
-    name: str
-
-    def may_work_on(self, uid: str) -> bool:
-        """Return whether the replica currently considers itself allowed to reconcile this object."""
-
-
 class OverlapChecker:
     """Detect a replica that reconciles or writes an object while another replica is also allowed to reconcile it."""
 
-    def __init__(self, workers: Sequence[Worker]) -> None:
-        self._workers = workers
+    def __init__(self, replicas: Sequence[Replica]) -> None:
+        self._replicas = replicas
         self.is_watching = True
         self.overlap: str | None = None
-        """
-        The message about the first time that two replicas could handle the same object. It is cleared once it is
-        raised.
-        """
+        """The message about the first overlap. It is cleared once it is raised."""
 
-    def of(self, worker: Worker) -> OverlapObserver:
-        """Return an observer that passes this replica's handler calls and API writes to the checker."""
-        return OverlapObserver(functools.partial(self._check, worker))
-
-    def _check(self, worker: Worker, uid: str, what: str) -> None:
+    def check(self, replica: Replica, uid: str, what: str) -> None:
+        """Note an overlap if another replica may work on the object that this one is acting on."""
         if self.overlap is not None or not self.is_watching:
             return
-        others = [other.name for other in self._workers if other is not worker and other.may_work_on(uid)]
+        others = [other.name for other in self._replicas if other is not replica and other.may_work_on(uid)]
         if others:
-            self.overlap = f"{worker.name} {what}, while {' and '.join(others)} may work on the same object"
+            self.overlap = f"{replica.name} {what}, while {' and '.join(others)} may work on the same object"
 
 
 class OverlapObserver(Observer):
@@ -302,7 +287,7 @@ class ReplicaGroup(Harness):
         return random.Random(f"{self.seed} {what}").getrandbits(32)
 
     def _new_process(self, replica: Replica) -> Process:
-        observer = self._overlaps.of(replica)
+        observer = OverlapObserver(functools.partial(self._overlaps.check, replica))
         registry = _with_election(self._code.registry) if self._elects else self._code.registry
         process = Process(
             loop=replica.loop,
