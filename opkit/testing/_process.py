@@ -64,11 +64,11 @@ class _LoopGuard(Observer):
     """Report handler calls to the virtual loop, which detects endless reconciling."""
 
     def __init__(self, loop: VirtualLoop) -> None:
-        self.loop = loop
+        self._loop = loop
 
     def on_call(self, call: Call) -> None:
         name = f"{call.namespace}/{call.name}" if call.namespace else call.name
-        self.loop.count_call(f"{call.handler} for {name}", call.trigger)
+        self._loop.count_call(f"{call.handler} for {name}", call.trigger)
 
 
 def time_for_intervals(plan: Plan) -> float:
@@ -114,7 +114,7 @@ class Process:
         production_pruning: bool = False,
         installation: str | None = None,
     ) -> None:
-        self.loop = loop
+        self._loop = loop
         self._gates = gates
         self._observers = observers
         self._has_peers = has_peers
@@ -164,6 +164,10 @@ class Process:
             self._task.add_done_callback(self._end_threads)
 
     @property
+    def loop(self) -> VirtualLoop:
+        return self._loop
+
+    @property
     def kopf(self) -> KopfHost | None:
         return self.operator._internals.kopf
 
@@ -209,11 +213,11 @@ class Process:
         def end(task: asyncio.Task[Any]) -> None:
             self._webhook_calls.discard(task)
             if not task.cancelled() and (error := task.exception()) is not None:
-                self.loop.fail(error)
+                self._loop.fail(error)
             reply("EOF" if task.cancelled() or task.exception() or self.cluster.is_cut else task.result())
 
         responding = respond(host, self.cluster.store, call)
-        task = self.loop.create_task(responding, name=f"webhook {call.path}", context=self._context.copy())
+        task = self._loop.create_task(responding, name=f"webhook {call.path}", context=self._context.copy())
         self._webhook_calls.add(task)
         task.add_done_callback(end)
 
@@ -221,10 +225,10 @@ class Process:
         hint = "" if "opkit.Denied" in str(error) else "; to reject a write, raise opkit.Denied"
         failure = WebhookFailed(f"a webhook handler raised {type(error).__name__}: {error}{hint}")
         failure.__cause__ = error
-        self.loop.fail(failure)
+        self._loop.fail(failure)
 
     def _make_invoker(self, pool: Pool, _clients: object) -> Invoker:
-        return GatedInvoker(self._gates, self.loop, self._call_hosted, pool, self._client)
+        return GatedInvoker(self._gates, self._loop, self._call_hosted, pool, self._client)
 
     def _client(self, library: str) -> Any:
         """Return the test's substitute for an injected client, or else a real client of the simulated cluster."""
@@ -275,7 +279,7 @@ class Process:
 
         with contextlib.closing(coroutine), self._outside_kopf():
             if not self.cluster.is_cut:
-                return self.loop.wait_from_thread(tracked())
+                return self._loop.wait_from_thread(tracked())
         raise asyncio.CancelledError
 
     def _outside_kopf(self) -> contextlib.AbstractContextManager[None]:
@@ -313,43 +317,43 @@ class Process:
         """Fail the test if a task has crashed, and nothing refers to it any longer."""
         if not self._has_reported_tasks:
             self._has_reported_tasks = True
-            self.loop.handler_tasks.report_crashes()
+            self._loop.handler_tasks.report_crashes()
 
     def stop(self) -> None:
         """Stop the operator gracefully, as on SIGTERM, and wait for it."""
         self.operator.stop()
-        deadline = self.loop.time() + self.operator.settings.shutdown.grace + _STOPPING
-        self.loop.run_now()
-        while not self._task.done() and (timer := self.loop.next_timer()) is not None and timer <= deadline:
-            self.loop.run_until(timer)
+        deadline = self._loop.time() + self.operator.settings.shutdown.grace + _STOPPING
+        self._loop.run_now()
+        while not self._task.done() and (timer := self._loop.next_timer()) is not None and timer <= deadline:
+            self._loop.run_until(timer)
 
     def flush_event_counts(self) -> None:
         """Write the pending count updates of repeated Kubernetes Events now, instead of after the usual minute."""
         manager = self.operator._internals.manager
         if manager is not None and manager.runtime is not None:
-            self.loop.call_soon(manager.runtime.events.hurry)
-            self.loop.run_now()
+            self._loop.call_soon(manager.runtime.events.hurry)
+            self._loop.run_now()
 
     def context(self) -> contextvars.Context:
         return self._context.copy()
 
     def suspend(self) -> Callable[[], None]:
         """Stop running the process's code, and return a function that lets it continue."""
-        return self.loop.suspend(current_process, self._context[current_process])
+        return self._loop.suspend(current_process, self._context[current_process])
 
     def freeze(self) -> None:
         """Stop the process at once, so that not even its `finally` blocks run until `kill` is called."""
         self.report_forgotten_tasks()
         self.cluster.cut()
         self._frozen = set(self._tasks()), self.suspend()
-        self.loop.end_process(self.context())
+        self._loop.end_process(self.context())
 
     def kill(self) -> None:
         """Kill the operator as with `kill -9`, so that no pending write is sent."""
         self.report_forgotten_tasks()
         if self._frozen is not None:
             (tasks, resume), self._frozen = self._frozen, None
-            self._before = asyncio.all_tasks(self.loop) - tasks  # spare the processes that started since
+            self._before = asyncio.all_tasks(self._loop) - tasks  # spare the processes that started since
             resume()
         # Do this first, so that cancelled tasks cannot write.
         self.cluster.cut()
@@ -359,20 +363,20 @@ class Process:
     def exit(self) -> None:
         """With real I/O, end the connections and tasks that a stopped operator has left, as a real exit does."""
         self.report_forgotten_tasks()
-        if self.loop.has_real_io and self._frozen is None:
+        if self._loop.has_real_io and self._frozen is None:
             self.cluster.cut()
             self._end()
 
     def _end(self) -> None:
-        self.loop.end_process(self.context())
-        with self.loop.unwinding():
+        self._loop.end_process(self.context())
+        with self._loop.unwinding():
             self._cancel_all_tasks()
 
     def _cancel_all_tasks(self) -> None:
         if self.kopf is not None and (reactor := self.kopf._reactor) is not None:
             # Cancelled all at once, kopf's tasks would raise errors and leave coroutines unawaited.
             reactor.interrupt()
-            stopping = self.loop.create_task(reactor.stop())
+            stopping = self._loop.create_task(reactor.stop())
             watches = self.cluster.http_watches  # kopf would log their end as an error, and reconnect
             spared = {stopping, reactor._ending, *watches}
             self._cancel_tasks(lambda task: task in spared or task in reactor._tasks.all)
@@ -387,19 +391,19 @@ class Process:
                 return
             for task in sorted(tasks, key=order):
                 task.cancel()
-            self.loop.run_now()
+            self._loop.run_now()
             discard_errors(tasks)  # a real process would not have run their cleanup
 
     def leftovers(self) -> list[str]:
         """Return the names of the operator's and handlers' unfinished tasks."""
         served = self.cluster.http_watches | self._webhook_calls
-        tasks = [task for task in self._tasks() if task not in served and not self.loop.is_library_task(task)]
+        tasks = [task for task in self._tasks() if task not in served and not self._loop.is_library_task(task)]
         return [self._describe(task) for task in tasks]
 
     def _describe(self, task: asyncio.Task[Any]) -> str:
-        hint = about_task(task) if task in self.loop.handler_calls and not self.loop.has_real_io else ""
+        hint = about_task(task) if task in self._loop.handler_calls and not self._loop.has_real_io else ""
         return f"{task.get_name()} ({hint})" if hint else task.get_name()
 
     def _tasks(self) -> list[asyncio.Task[Any]]:
         """Return the event loop's tasks that were created since this simulated process started."""
-        return [task for task in asyncio.all_tasks(self.loop) if task not in self._before]
+        return [task for task in asyncio.all_tasks(self._loop) if task not in self._before]
