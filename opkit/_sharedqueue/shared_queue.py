@@ -14,8 +14,7 @@ from opkit._core.api.body import metadata
 from opkit._core.timing.clock import Clock
 from opkit._sharedqueue.backend import Claim, Entry, EntryKey, shift_times
 from opkit._sharedqueue.queue_client import QueueClient
-from opkit._workqueue.priority import Fetching
-from opkit._workqueue.queue import Added
+from opkit._workqueue.queue import Added, Fetching
 from opkit._workqueue.requests import Request, merge
 
 # The maximum number of entries to prefetch.

@@ -8,7 +8,7 @@ import heapq
 import itertools
 import operator
 from collections.abc import Callable, Iterator
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from opkit._workqueue.requests import Request, merge
 
@@ -57,6 +57,13 @@ class QueueStatistics:
     closed: bool
     stale: int
     """The number of heap entries that rescheduled or cancelled requests have left behind, and that await removal."""
+
+
+class Fetching(NamedTuple):
+    """Report that a shared queue is still asking its backend for requests of one priority."""
+
+    until: float
+    """The time until which a free slot is kept for them. The queue wakes the coordinator when the response arrives."""
 
 
 class Queue(Protocol):

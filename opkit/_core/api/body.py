@@ -86,6 +86,12 @@ def identity(raw: Raw) -> str:
     return "/".join(str(part or "") for part in parts)
 
 
+def name_of(raw: Raw) -> tuple[str | None, str]:
+    """Return the namespace and name of an object."""
+    meta = metadata(raw)
+    return meta.get("namespace"), str(meta.get("name"))
+
+
 def reference(raw: Raw) -> str:
     """Return `namespace/name`, or `name` for a cluster-scoped object."""
     meta = metadata(raw)

@@ -2,6 +2,7 @@
 
 import dataclasses
 import enum
+from collections.abc import Collection
 from typing import Any
 
 from opkit._core.api.body import Raw, metadata
@@ -9,7 +10,7 @@ from opkit._core.api.conditions import Conditions
 from opkit._core.api.resource import Resource
 from opkit._core.reconcile.results import Result
 from opkit._core.reconcile.triggers import Trigger
-from opkit.errors import describe, describe_for_users
+from opkit.errors import OpkitError, describe, describe_for_users
 
 
 class Outcome(enum.StrEnum):
@@ -188,3 +189,23 @@ def failed_request(what: str, error: BaseException, *, finalizing: bool = False)
     return Report(
         Outcome.FAILURE, why=f"{what}: {error}", error=error, by_runtime=True, handler=what, finalizing=finalizing
     )
+
+
+class FieldsDropped(OpkitError):
+    """Report that the schema of a kind lacks fields that a handler has set (rule 7.40)."""
+
+    @classmethod
+    def of(cls, resource: Resource, fields: Collection[str]) -> FieldsDropped:
+        return cls(
+            f"the API server drops {', '.join(sorted(fields))} from {resource.kind_name}, whose schema has no such "
+            "field. Correct the handler, or add the field to each version of the CRD"
+        )
+
+
+def counts_as_success(report: Report) -> bool:
+    """
+    Return whether a run is scheduled as a successful one.
+
+    A retry would lose the same fields again, and a handler that misses its ID would create another resource each time.
+    """
+    return report.outcome is Outcome.SUCCESS or isinstance(report.error, FieldsDropped)

@@ -73,12 +73,11 @@ async def _apply(request: ApplyRequest, state: ApplyState, planner: Planner, com
     write = Write("apply", resource, name, namespace, None, request.body)
     with writer.sending(write, request.written_by, request.manager) as exchange:
         response = exchange.response = await attempts.run(first)
-        # Report it before the cache takes the response, and drops its `managedFields`.
+        # Compare it before the cache takes the response.
         if request.on_write is not None:
             before = attempts.live or next(iter(writer.cached_whole(resource, name, namespace)), None)
             if before is None or version_of(before) != version_of(response):
-                entries = metadata(before or {}).get("managedFields") or attempts.entries or ()
-                request.on_write(ChildWrite(resource, request.body, request.manager, response, before, entries))
+                request.on_write(ChildWrite(resource, request.body, response, before))
     return response
 
 

@@ -1,14 +1,25 @@
-"""Track whether the watches of one resource have synced, and which resource version each has reached."""
+"""Track how current a cache is: how far its watches have got, and which objects may be outdated (rule 1.17)."""
 
-from collections.abc import Callable, Collection
+import math
+from collections.abc import Callable, Collection, Sized
 from typing import Any, Protocol
 
+from opkit._core.api.body import Raw, identity, name_of
 from opkit._core.api.namespace_patterns import matches
 from opkit._core.api.protocol import Batch, Mark
+from opkit._core.bounded_dict import BoundedDict
 from opkit.errors import ApiError
 
 Scope = str | None
 """The namespace of a watch, or `None` for a cluster-wide one."""
+
+UNKNOWN = math.inf
+"""The resource version of an object after a write whose result this process has not seen."""
+
+# Names to remember beyond the cache's size. An object outside the watch's selector never arrives.
+_MAX_UNCACHED = 10_000
+
+_Name = tuple[str | None, str]
 
 
 def version_number(raw: Any) -> int | None:
@@ -134,3 +145,34 @@ class WatchProgress:
         self.versions.pop(scope, None)
         for listener in self.listeners:
             listener.on_reset(scope)
+
+
+class Freshness:
+    """Store why the objects of one cache must be read from the API server before a handler gets them."""
+
+    def __init__(self, cached: Sized) -> None:
+        self._cached = cached
+        self._required: BoundedDict[_Name, float] = BoundedDict(_MAX_UNCACHED)
+        """Versions by name, not by UID, because a lagging cache may lack the object or hold its predecessor."""
+        self.taken_over: set[str] = set()
+        """The UIDs of the objects that another replica may have handled, and that were not listed or read since."""
+
+    def require(self, name: _Name, cached: Raw | None, version: float) -> None:
+        """Record that the object with this name has reached a resource version, which the cache may lack."""
+        if version > (version_number(cached) or 0):
+            # The limit never shrinks, because dropping a version would let a handler get an outdated body.
+            self._required.limit = max(self._required.limit, len(self._cached) + _MAX_UNCACHED)
+            self._required[name] = max(version, self._required.pop(name, 0))
+
+    def is_outdated(self, cached: Raw) -> bool:
+        """Return whether a cached body may be older than a state that this operator has acted on."""
+        if self._required and (name := name_of(cached)) in self._required:
+            if self._required[name] > (version_number(cached) or 0):
+                return True
+            del self._required[name]
+        return bool(self.taken_over) and identity(cached) in self.taken_over
+
+    def confirm(self, response: Raw) -> None:
+        """Record that the cache holds a response, which shows the object's current state."""
+        self._required.pop(name_of(response), None)
+        self.taken_over.discard(identity(response))

@@ -272,7 +272,7 @@ class Reflector:
         is_accepted = not batch and not self._is_list_incomplete
         if alive or is_accepted:
             self._is_broken = False
-        if alive or (is_accepted and self._reported in _ADVICE):
+        if self._reported is not None and (alive or (is_accepted and self._reported in _ADVICE)):
             self._report_recovery()
         return alive
 

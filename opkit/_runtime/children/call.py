@@ -240,6 +240,8 @@ class ObjectCall(HandlerCall):
     is_reconciling: bool
     """Whether the reconcile handler is running, as opposed to a finalizer, a delete handler or `on_invalid`."""
     triggers: Collection[Trigger] = ()
+    may_loop: bool = False
+    """Whether only secondary objects have triggered this reconcile, so that its writes may belong to a loop."""
     is_gone: bool = False
     """Whether the handler is a delete handler whose object is not known to exist."""
     own_writes: list[OwnWrite] = dataclasses.field(default_factory=list)
@@ -270,10 +272,8 @@ class ObjectCall(HandlerCall):
             self.own_reads.append(found)
 
     def note_write(self, write: ChildWrite) -> None:
-        """Pass a reconcile's write of another object on to the loop detector."""
-        # A first run writes all children, and recording those would cost memory. Only a Secret's limit needs it.
-        is_wanted = self.is_reconciling and (Trigger.ADDED not in self.triggers or write.is_secret)
-        if is_wanted and identity(write.response) != self.uid:
+        """Pass a write of another object on to the loop detector."""
+        if identity(write.response) != self.uid:
             self.controller.on_child_write(self.raw, write)
 
     async def check_exists(self, resource: Resource, child: Raw) -> None:

@@ -12,7 +12,7 @@ from opkit._core.api.tool_marks import LEFT_OUT
 from opkit._core.reconcile.triggers import Trigger
 from opkit._core.safe_text import escape_line
 from opkit._logging import get_logger
-from opkit._runtime.cache.freshness import UNKNOWN
+from opkit._runtime.cache.progress import UNKNOWN
 from opkit._runtime.cache.store import Change, ChangeType, Store
 from opkit._runtime.children.marks import HELM_POLICY_ANNOTATION, Marks, is_retained_by_policy, read_marks
 from opkit._runtime.children.reports import describe

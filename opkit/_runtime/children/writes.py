@@ -39,7 +39,7 @@ from opkit._runtime.apply.request import (
     get_if_allowed,
 )
 from opkit._runtime.apply.sender import send_apply
-from opkit._runtime.cache.freshness import UNKNOWN
+from opkit._runtime.cache.progress import UNKNOWN
 from opkit._runtime.children import comparer
 from opkit._runtime.children.call import CRD_KIND, HandlerCall, ObjectCall, selector_of_kind, unmask_own_conflict
 from opkit._runtime.children.collector_wait import CollectorWait
@@ -93,8 +93,8 @@ async def create(call: HandlerCall, resource: Resource, manifest: Raw, *, has_ow
         if (other := controller_of(live)) is not None and not has_same_name(other, controller_of(manifest) or {}):
             raise already_owned(manifest, other, AlreadyTaken) from None
         raise
-    if isinstance(call, ObjectCall) and meta.get("name"):
-        call.note_write(ChildWrite(resource, manifest, call.manager, stored))
+    if isinstance(call, ObjectCall) and call.may_loop and meta.get("name"):
+        call.note_write(ChildWrite(resource, manifest, stored))
     return Body.of(stored)
 
 
@@ -240,7 +240,7 @@ async def apply(
     cached_apply = None
     if handled is not None:
         request.handled = None if manager else handled.uid
-        request.on_write = handled.note_write
+        request.on_write = handled.note_write if handled.may_loop else None
         if handled.named(resource, name, namespace) is not None:
             # With the UID, the server rejects the apply if the object was recreated.
             manifest["metadata"].setdefault("uid", handled.uid)

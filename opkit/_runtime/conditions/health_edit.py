@@ -12,8 +12,7 @@ from opkit._core.api.health import (
     is_observed,
     observed_generation,
 )
-from opkit._core.reconcile.dropped_fields import counts_as_success
-from opkit._core.reconcile.report import Outcome
+from opkit._core.reconcile.report import Outcome, counts_as_success
 from opkit._crd.objects import as_json
 from opkit._runtime.conditions.error_condition import (
     ERROR_REASONS,

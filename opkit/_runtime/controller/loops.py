@@ -12,11 +12,10 @@ from opkit._core.api.resource import TrackedResource
 from opkit._core.bounded_dict import BoundedDict
 from opkit._core.counters import ControllerCounters
 from opkit._core.reconcile.report import Subject
-from opkit._core.reconcile.triggers import Trigger
 from opkit._core.safe_text import escape_line
 from opkit._logging import get_logger
 from opkit._runtime.observers.child_writes import ChildWrite, changed_fields
-from opkit._runtime.resource.kind import KindState
+from opkit._runtime.observers.observer import Observer
 from opkit._runtime.resource.object_state import ObjectStates, WriteCount
 
 logger = get_logger("opkit.objects")
@@ -35,9 +34,6 @@ _MAX_CHILDREN = 1000
 
 _MAX_FIELDS = 5
 _MAX_FIELD_LENGTH = 160
-
-# After one of these, a run has a reason to change the children.
-_NEW_INPUTS = frozenset({Trigger.ADDED, Trigger.MODIFIED, Trigger.MANUAL, Trigger.POLL})
 
 _ADVICE = {
     "manifest": (
@@ -63,14 +59,14 @@ class Loops:
         self,
         name: str,
         resource: TrackedResource,
-        kind: KindState,
+        observer: Observer,
         objects: ObjectStates,
         stats: ControllerCounters,
         now: Callable[[], float],
     ) -> None:
         self._name = name
         self._resource = resource
-        self._kind = kind
+        self._observer = observer
         self._objects = objects
         self._stats = stats
         self._now = now
@@ -80,8 +76,6 @@ class Loops:
 
     def note_update(self, body: Raw, old: Raw) -> None:
         """Count an update of an object that its own reconcile seems to have caused, and that triggers the next."""
-        if metadata(body).get("generation") != metadata(old).get("generation"):
-            return
         count = self._count_of(body, "")
         count.writes += 1
         count.last_write = self._now()
@@ -95,10 +89,9 @@ class Loops:
             self._report(body, count, "self", problem, changed_fields(old, body, body))
 
     def note_child_write(self, owner: Raw, write: ChildWrite) -> None:
-        """Count a write of a child, if it changes the child in a run that only other objects have triggered."""
-        request = self._kind.coordinator.running_request(identity(owner))
-        if request is None or Trigger.SECONDARY not in request.triggers or not _NEW_INPUTS.isdisjoint(request.triggers):
-            return
+        """Count a write of a child in a run that only secondary objects have triggered, if it has an effect."""
+        if identity(owner) not in self._objects:
+            return  # a task that the handler has started can outlive the object
         child = f"{write.resource.kind} {escape_line(reference(write.response))}"
         try:
             digest, fields = write.digest(), write.changed_fields()
@@ -143,7 +136,7 @@ class Loops:
         self._listed[count] = (identity(owner), row)
         if count.writes > _LIMIT:
             return
-        self._kind.observer.on_warning(identity(owner), message)
+        self._observer.on_warning(identity(owner), message)
         if len(self._logged) < _MAX_LOGGED or self._now() - self._logged[0] >= _HOUR:
             self._logged.append(self._now())
             logger.warning(message, extra=Subject(owner, self._resource.current, self._name).log_fields())

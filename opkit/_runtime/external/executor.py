@@ -26,8 +26,7 @@ from opkit._core.api.watch import LAST_APPLIED
 from opkit._core.safe_text import safe_repr
 from opkit._crd.objects import as_json
 from opkit._logging import get_logger
-from opkit._runtime.cache.freshness import UNKNOWN
-from opkit._runtime.cache.progress import version_number
+from opkit._runtime.cache.progress import UNKNOWN, version_number
 from opkit._runtime.children.call import ObjectCall
 from opkit._runtime.external import phases
 from opkit._runtime.external.decisions import wait_for_service

@@ -254,7 +254,7 @@ class Patch(DumpableDict):
             dict.update(branch, {key: combined(as_json(branch.get(key), nulls=True), changes[key]) for key in changes})
 
     def _assigned_status(self) -> Any:
-        if is_model(type(self._status_as_assigned)):
+        if not isinstance(self._status_as_assigned, dict) and is_model(type(self._status_as_assigned)):
             return self._status_as_assigned
         return self._models["status"][0] if "status" in self._models else None
 

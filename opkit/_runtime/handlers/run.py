@@ -53,13 +53,10 @@ class Calls:
         Whether a synchronous handler has returned an awaitable, so that its `cluster` methods may return coroutines.
         """
 
-    def __bool__(self) -> bool:
-        return bool(self._untouched())
-
     def note[T](self, name: str, coroutine: Coroutine[Any, Any, T]) -> Coroutine[Any, Any, T]:
         """Record a call, and return its coroutine. A name without a dot is that of a `cluster` method."""
         if len(self._made) >= self._many:  # a handler may make thousands of calls
-            self._made = self._untouched()
+            self._made = self.untouched()
             self._many = max(_MANY, 2 * len(self._made))
         self._made.append((name, coroutine))
         return coroutine
@@ -67,14 +64,14 @@ class Calls:
     async def check(self) -> None:
         """Raise `ForgottenAwait` if the handler called a `cluster` method and never awaited it."""
         await asyncio.sleep(0)  # let calls that were wrapped in tasks start
-        forgotten = self._untouched()
+        forgotten = self.untouched()
         for _, coroutine in forgotten:
             coroutine.close()
         if forgotten:
             names = ", ".join(f"{name}(...)" if "." in name else f"cluster.{name}(...)" for name, _ in forgotten)
             raise ForgottenAwait(f"{names}: called without `await`, so nothing was done")
 
-    def _untouched(self) -> list[tuple[str, Coroutine[Any, Any, Any]]]:
+    def untouched(self) -> list[tuple[str, Coroutine[Any, Any, Any]]]:
         return [call for call in self._made if inspect.getcoroutinestate(call[1]) == inspect.CORO_CREATED]
 
 

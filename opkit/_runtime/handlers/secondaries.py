@@ -349,13 +349,9 @@ class Secondaries:
         for member in members:
             if member._unserved and any(map(member._unserved.get, member._plan.owns)):
                 self._retry(uid, is_timed=False)
-            if member._lacks_kinds(primary):
+            if member.dynamic is not None and _lacks_kinds(member.dynamic, primary):
                 self._retry(uid, is_timed=not self._scheduler.runs_here)
         return list(found.values())
-
-    def _lacks_kinds(self, primary: Raw) -> bool:
-        """Return whether an object may have children of a dynamic kind that has not been discovered."""
-        return self.dynamic is not None and any(need.watch.is_uncertain for need in self.dynamic.child_needs(primary))
 
     def count_children(self, primary: Raw) -> int | None:
         """Return a reconciled object's number of children in all watches, or `None` if the caches may lack some."""
@@ -365,7 +361,9 @@ class Secondaries:
             if (count := reader.count(uid) if reader.is_owned else 0) is None:
                 return None
             total += count
-        return None if self._omissions or any(self._unserved.values()) or self._lacks_kinds(primary) else total
+        if self.dynamic is not None and _lacks_kinds(self.dynamic, primary):
+            return None
+        return None if self._omissions or any(self._unserved.values()) else total
 
     def referenced(self, primary: Raw, resource: Resource) -> set[tuple[str | None, str]] | None:
         """Return the names of a kind that a primary object refers to. If they are unknown, retry, and return `None`."""
@@ -562,7 +560,7 @@ class Secondaries:
             if selector.select([write.resource]):
                 self._unserved[selector] = self._unserved[selector] or ("the resource's CRD has just been installed")
         uid = written_by[1] if written_by is not None else None
-        primary = uid if any(uid in member._store for member in self._group) else None
+        primary = uid if uid in self._store or any(uid in member._store for member in self._group) else None
         readers = [reader for reader in self._readers if reader.resource.kind_key == write.resource.kind_key]
         for reader in readers:
             reader.on_write(write, response, primary)
@@ -571,8 +569,10 @@ class Secondaries:
         if response is not None and _may_add_child(write):
             self._warn_if_hidden(readers, write.resource, response, primary)
             if written_by is not None and written_by[0] == self._scheduler.full_name:
-                self._unwatched_reads.replay(written_by[1], write.resource, readers)
-                self.follow_ups.note_written(written_by[1], write.resource, response)
+                if self.dynamic is not None:
+                    self._unwatched_reads.replay(written_by[1], write.resource, readers)
+                if self.follow_ups.is_used:
+                    self.follow_ups.note_written(written_by[1], write.resource, response)
         elif write.verb == "delete" and uid is not None and uid in self._unrefreshed:
             self.follow_ups.note_deleted(uid)
 
@@ -582,9 +582,10 @@ class Secondaries:
             self._warn_if_not_synced(resource, raw, uid)
             return
         owned = [one for one in readers if one.is_owned]
-        if not owned or any(one.options.selects(raw) for one in owned) or not owned[0].is_related(raw):
-            return
-        if owned[0].resource.kind_key not in self._hidden:
+        for one in owned:
+            if one.options.selects(raw):
+                return
+        if owned and owned[0].is_related(raw) and owned[0].resource.kind_key not in self._hidden:
             self._hidden.add(owned[0].resource.kind_key)
             logger.warning(
                 "%s %s does not match the selector in owns= (%s), so its changes trigger no reconcile, secondary() "
@@ -609,6 +610,11 @@ class Secondaries:
                 reference(raw),
                 resource.kind_name,
             )
+
+
+def _lacks_kinds(dynamic: DynamicKinds, primary: Raw) -> bool:
+    """Return whether an object may have children of a dynamic kind that has not been discovered."""
+    return any(need.watch.is_uncertain for need in dynamic.child_needs(primary))
 
 
 def _typed(cls: type, body: Body, primary: Raw, readings: Readings | None) -> Any:

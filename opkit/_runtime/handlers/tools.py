@@ -18,7 +18,6 @@ from opkit._crd.objects import Object, body_of
 from opkit._logging import get_logger
 from opkit._registry.plan.parts import Handler
 from opkit._runtime.children.call import ControllerParts, ObjectCall
-from opkit._runtime.children.own_finalizers import OwnFinalizers
 from opkit._runtime.handlers.run import Run
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.handlers.secondaries import Secondaries
@@ -27,12 +26,14 @@ from opkit._runtime.recorder.recorder import event as make_event
 from opkit._runtime.recorder.recorder import event_action_of
 from opkit._runtime.writer.own_writes import as_known
 lazy from opkit._runtime.children.cross_namespace import CrossNamespaceChildren
-lazy from opkit._runtime.external.steps import without_foreign_ids
 lazy from opkit._runtime.handlers.blocking_cluster import BlockingCluster
 lazy from opkit._runtime.handlers.cluster import Cluster
 lazy from opkit._runtime.handlers.external import BlockingExternal, External
 
 logger = get_logger("opkit.finalizers")
+
+# After one of these, a run has a reason to change the children.
+_NEW_INPUTS = frozenset({Trigger.ADDED, Trigger.MODIFIED, Trigger.MANUAL, Trigger.POLL})
 
 _REMOVES_FINALIZER = (
     "%s removes the finalizer %s, so a deletion skips its cleanup until a later run adds it again. Keep it in "
@@ -47,16 +48,15 @@ class HandlerTools(ControllerParts):
     secondaries: Secondaries
     runtime: Runtime
     external_fields: ExternalFields = dataclasses.field(init=False)
-    own_finalizers: OwnFinalizers = dataclasses.field(init=False)
     _removed_finalizers: set[str] = dataclasses.field(default_factory=set, init=False)
 
     def __post_init__(self) -> None:
         self.external_fields = self.kind.external_fields
-        self.own_finalizers = self.runtime.children.finalizers
 
     def call(self, run: Run, handler: Handler) -> ObjectCall:
         call = self._call(handler, Subject(run.raw, run.resource, run.controller, run.number, run.attempt))
         call.triggers = run.trigger
+        call.may_loop = call.is_reconciling and Trigger.SECONDARY in run.trigger and _NEW_INPUTS.isdisjoint(run.trigger)
         call.is_gone = run.reason not in (None, DeleteReason.LEFT_SELECTOR)
         call.own_writes = run.own_writes
         call.own_reads = run.own_reads
@@ -127,11 +127,6 @@ class HandlerTools(ControllerParts):
     def external(self, run: Run) -> External | BlockingExternal:
         cls = External if run.handler.is_async else BlockingExternal
         return cls(run.call, self.runtime.external, run.calls, self.now())
-
-    async def hide_foreign_ids(self, run: Run, handler: Handler) -> None:
-        """Remove the IDs of other objects' external resources from the body that a finalizer or delete handler gets."""
-        if handler is not self.plan.reconcile and handler is not self.plan.on_invalid:
-            run.raw = await without_foreign_ids(self.call(run, handler), self.runtime.external)
 
     def secondary(self, run: Run) -> Secondary:
         return self.secondaries.bind(run.handler, run.raw, run.readings)

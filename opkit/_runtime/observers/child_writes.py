@@ -1,7 +1,7 @@
 """Describe a write of a child for the loop detector, and find out which fields it has changed."""
 
 import dataclasses
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from typing import Any
 
 import msgspec
@@ -23,17 +23,9 @@ class ChildWrite:
 
     resource: Resource
     manifest: Raw
-    manager: str
     response: Raw
     before: Raw | None = None
     """The object before the write, if it was cached or read."""
-    entries: Sequence[Raw] = ()
-    """The `managedFields` before the write, as far as they are known."""
-
-    @property
-    def is_secret(self) -> bool:
-        """Return whether the child is a Secret."""
-        return self.resource.kind_key == ("", "secrets")
 
     def changed_fields(self) -> list[str]:
         """Return the fields that the write has changed, or none if the earlier state is unknown."""

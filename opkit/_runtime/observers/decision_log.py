@@ -156,26 +156,8 @@ class DecisionLog(Observer):
             self._note(uid, "dropped", controller, report.why)
             return
         run = report.subject.run if report.subject is not None else 0
-        # A delete handler runs after its object's log has moved to `_gone`.
-        decisions = self._decisions.get(uid) or self._gone.get(uid)
-        if decisions is not None:
-            decisions.append(
-                (
-                    self._now(),
-                    "run",
-                    controller,
-                    report.handler,
-                    attempt,
-                    triggers,
-                    report.outcome,
-                    report.duration,
-                    report.why,
-                    run,
-                    report.finalizing,
-                )
-            )
-            if len(decisions) > _FULL:
-                _cut(decisions)
+        outcome = (report.outcome, report.duration, report.why)
+        self._note(uid, "run", controller, report.handler, attempt, triggers, *outcome, run, report.finalizing)
 
     def on_next(self, uid: str, controller: str, due_in: float, triggers: frozenset[Trigger], attempt: int) -> None:
         self._note(uid, "next", controller, due_in, triggers, attempt)
@@ -192,6 +174,7 @@ class DecisionLog(Observer):
 
     def _note(self, uid: str, kind: str, *details: Any) -> None:
         decisions = self._decisions.get(uid)
+        # A delete handler runs after its object's history has moved to `_gone`.
         if decisions is None and (decisions := self._gone.get(uid)) is None:
             return  # the object was forgotten, or no controller has seen it
         decisions.append((self._now(), kind, *details))

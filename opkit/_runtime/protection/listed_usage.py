@@ -4,13 +4,13 @@ import dataclasses
 import itertools
 from collections.abc import Iterator
 
-from opkit._core.api.body import Raw, finalizers, identity, is_deleting, metadata
+from opkit._core.api.body import Raw, finalizers, identity, is_deleting, metadata, name_of
 from opkit._core.api.resource import Resource
 from opkit._runtime.cache.progress import Scope
 from opkit._runtime.protection.in_use_marks import usable_from
 from opkit._runtime.protection.usage_graph import Node
 from opkit._runtime.sources.references import ReferenceIndex
-from opkit._runtime.sources.secondary import Name, name_of
+from opkit._runtime.sources.secondary import Name
 from opkit.errors import ApiError
 
 

@@ -3,13 +3,13 @@
 import dataclasses
 from collections.abc import Callable, Sequence
 
-from opkit._core.api.body import Raw, identity, metadata
+from opkit._core.api.body import Raw, identity, metadata, name_of
 from opkit._core.api.resource import TrackedResource
 from opkit._runtime.cache.informer import Informer
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.protection.protector import Protector
 from opkit._runtime.sources.references import ReferenceIndex
-from opkit._runtime.sources.secondary import Name, name_of
+from opkit._runtime.sources.secondary import Name
 from opkit.errors import ApiError, NotFound, NotSynced, PermanentError
 
 # A reference may change while a finalizer is added. The `Protector` follows any later change.

@@ -16,7 +16,7 @@ import random
 import weakref
 from collections.abc import Callable, Collection, Iterable, Iterator
 
-from opkit._core.api.body import Raw, finalizers, identity, is_deleting
+from opkit._core.api.body import Raw, finalizers, identity, is_deleting, name_of
 from opkit._core.api.children import IN_USE_INFIX
 from opkit._core.api.owner_references import deleting_owner
 from opkit._core.api.resource import TrackedResource
@@ -33,7 +33,7 @@ from opkit._runtime.protection.usage_graph import Node
 from opkit._runtime.protection.wait_reports import WaitReports
 from opkit._runtime.resource.lost_role import LostRoles
 from opkit._runtime.sources.references import ReferenceIndex
-from opkit._runtime.sources.secondary import Name, name_of
+from opkit._runtime.sources.secondary import Name
 from opkit._runtime.writer.concurrency import map_concurrently
 from opkit._runtime.writer.writer import ObjectGone, Writer
 from opkit._workqueue.coordinator import ControllerQueue, Coordinator

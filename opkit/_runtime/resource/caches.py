@@ -6,8 +6,8 @@ from opkit._core.api.body import Raw, identity
 from opkit._core.api.resource import Resource, TrackedResource
 from opkit._core.api.watch import WatchOptions
 from opkit._runtime.cache.bodies import Budget
-from opkit._runtime.cache.freshness import UNKNOWN
 from opkit._runtime.cache.informer import Informer
+from opkit._runtime.cache.progress import UNKNOWN
 from opkit._runtime.cache.store import Store, WrittenBy
 from opkit._runtime.observers.observer import Observer
 from opkit._runtime.resource.kind import KindState

@@ -1,5 +1,5 @@
 """
-Store the state that all API versions of a resource share.
+Store the state that all API versions of a resource share, and drop it when an object goes.
 
 An object has one lock, one history for `opkit explain` and one `memo`, regardless of the version through which it is
 watched. A finalizer that has succeeded in one version counts for all.
@@ -9,17 +9,17 @@ import dataclasses
 from collections.abc import Callable, Container, Iterable, Mapping
 from typing import Any
 
-from opkit._core.api.body import Raw, identity, is_deleting, metadata
+from opkit._core.api.body import Raw, identity, is_deleting, metadata, reference
 from opkit._core.api.resource import Resource
 from opkit._core.api.watch import EVERYTHING, WatchOptions
 from opkit._core.reconcile.external_fields import ExternalFields
 from opkit._runtime.cache.progress import version_number
-from opkit._runtime.cache.store import Store, WrittenBy, first_body
+from opkit._runtime.cache.store import Change, ChangeType, Store, WrittenBy, first_body
 from opkit._runtime.observers.decision_log import DecisionLog, OtherWrite
 from opkit._runtime.observers.observer import Observer, Write
 from opkit._runtime.patching.unsent import UnsentPatches
 from opkit._runtime.resource.finalizers import FinalizerResults
-from opkit._runtime.resource.kopf_leftovers import KopfLeftovers
+from opkit._runtime.resource.kopf_leftovers import KopfLeftovers, WatchedVersion
 from opkit._runtime.resource.lost_role import LostRoles
 from opkit._runtime.resource.selection import ControllerSelector, Selection
 from opkit._runtime.resource.undeclared_finalizers import UndeclaredFinalizers
@@ -168,3 +168,49 @@ class KindState:
 
 def _controller_name(written_by: WrittenBy) -> str:
     return written_by[0].rpartition("@")[0] or written_by[0]
+
+
+class ObjectTracker:
+    """Follow the changes of one resource's caches, after all other listeners."""
+
+    def __init__(
+        self, version: WatchedVersion, kind: KindState, on_gone: Callable[[Resource, Raw, bool], None]
+    ) -> None:
+        """Create the tracker. `on_gone` gets each object that leaves the last cache, and whether it was deleted."""
+        self._on_gone = on_gone
+        self._version = version
+        self._finalizers = version.finalizers
+        self._kept = version.selection.kept
+        self._kind = kind
+        self.terminating: dict[str, str] = {}
+        """The deletion timestamp of each object that waits for one of our finalizers, by UID."""
+
+    def on_change(self, is_primary: bool, is_complete: bool, change: Change) -> None:
+        """Record a change of a cache that feeds a controller if `is_primary`, and has no selector if `is_complete`."""
+        uid, body = change.uid, change.body
+        # An object that leaves the selector of a secondary watch is still a primary object.
+        has_primaries = is_primary or is_complete
+        if self._finalizers.declared and has_primaries:
+            since = body["metadata"].get("deletionTimestamp")
+            if since and change.type is not ChangeType.DELETED and self._finalizers.pending(body):
+                self.terminating[uid] = since
+            else:
+                self.terminating.pop(uid, None)
+        has_finalizers = bool(body["metadata"].get("finalizers"))
+        if change.type is ChangeType.DELETED:
+            if has_primaries:
+                self._kept.forget(uid)
+            is_deleted = is_complete and not change.left
+            self._kind.forget(uid, reference(body), is_deleted=is_deleted)
+            if is_deleted or not self._kind.is_cached(uid):
+                self._on_gone(self._version.resource.current, body, is_deleted)
+        elif is_primary and has_finalizers and (change.type is ChangeType.ADDED or is_deleting(body)):
+            self._kind.kopf_leftovers.note(body, self._version)
+        if is_primary and (has_finalizers or uid in self._kind.undeclared_finalizers.tracked):
+            self._kind.check_finalizers(body, self._version.resource.current)
+
+    def forget(self, uid: str, name: str) -> None:
+        """Drop the state of an object that was evicted from a cache, although it still exists."""
+        self.terminating.pop(uid, None)
+        self._kept.forget(uid)  # without a watch, no event would invalidate it
+        self._kind.forget(uid, name)

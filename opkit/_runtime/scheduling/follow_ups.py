@@ -10,8 +10,7 @@ from typing import NamedTuple
 
 from opkit._core.api.body import Raw, is_deleting, metadata
 from opkit._core.api.resource import Resource
-from opkit._core.reconcile.dropped_fields import counts_as_success
-from opkit._core.reconcile.report import Report
+from opkit._core.reconcile.report import Report, counts_as_success
 from opkit._core.reconcile.triggers import Trigger
 from opkit._logging import get_logger
 from opkit._runtime.cache.store import Change, ChangeType

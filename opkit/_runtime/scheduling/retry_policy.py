@@ -10,9 +10,8 @@ import random
 import types
 
 from opkit._core.api.body import Raw, metadata
-from opkit._core.reconcile.dropped_fields import counts_as_success
 from opkit._core.reconcile.missing_evidence import MissingEvidence
-from opkit._core.reconcile.report import Outcome, Report
+from opkit._core.reconcile.report import Outcome, Report, counts_as_success
 from opkit._core.reconcile.results import seconds
 from opkit._core.reconcile.retry import Retry
 from opkit._core.reconcile.triggers import Trigger

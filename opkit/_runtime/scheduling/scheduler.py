@@ -10,8 +10,8 @@ from opkit._core.api.body import is_deleting, metadata
 from opkit._core.api.resource import TrackedResource
 from opkit._core.bounded_dict import BoundedDict
 from opkit._core.reconcile.triggers import Trigger
-from opkit._runtime.cache.freshness import UNKNOWN
 from opkit._runtime.cache.predicates import PredicateChain
+from opkit._runtime.cache.progress import UNKNOWN
 from opkit._runtime.cache.store import Change, ChangeType, WrittenBy
 from opkit._runtime.resource.kind import KindState
 from opkit._runtime.resource.object_state import ObjectStates
@@ -84,7 +84,9 @@ class Scheduler:
             triggers |= _FINALIZER
             begins_deletion = old is None or not is_deleting(old)
         # Neither a new deletion nor the end of a pause waits for the backoff of earlier failures.
-        reset_backoff = begins_deletion or (old is not None and self._selector.filters.ends_pause(body, old))
+        filters = self._selector.filters
+        ends_pause = filters.when is not None and old is not None and filters.ends_pause(body, old)
+        reset_backoff = begins_deletion or ends_pause
         generation = body["metadata"].get("generation")
         request = Request(change.uid, now, triggers, generation=generation, body=body, reset_backoff=reset_backoff)
         if generation is None or body.get("kind") == "Pod":  # only newer servers give Pods a generation

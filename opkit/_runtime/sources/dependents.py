@@ -7,16 +7,15 @@ have their own filters, and no default filters (see rule 2.18 in the specificati
 
 from collections.abc import Callable, Collection, Iterable
 
-from opkit._core.api.body import Raw, is_deleting
+from opkit._core.api.body import Raw, is_deleting, name_of
 from opkit._core.api.owner_references import reference_to
-from opkit._core.api.resource import Resource
 from opkit._core.bounded_dict import BoundedDict
 from opkit._runtime.cache.predicates import PredicateChain
 from opkit._runtime.cache.store import EVENT_TYPES, Change, ChangeType, WrittenBy
 from opkit._runtime.observers.observer import FilteredEvent
 from opkit._runtime.scheduling.scheduler import Scheduler
 from opkit._runtime.sources.relations import Relation
-from opkit._runtime.sources.secondary import Key, Name, name_of
+from opkit._runtime.sources.secondary import Key, Name
 lazy from opkit._registry.predicates.kopf_state import KopfState
 
 # The limit on objects that handlers have used but the watch has not delivered. Deleted ones stay until the next list.
@@ -56,16 +55,11 @@ class Dependents:
         """A function that returns whether a mapper is known to relate only objects in the same namespace."""
         self.changes = 0
         """The number of changes to the cached objects so far."""
-        self._tracked: BoundedDict[Name, tuple[Key, ...]] = BoundedDict(_MAX_TRACKED)
+        self._tracked: BoundedDict[Name, list[Key]] = BoundedDict(_MAX_TRACKED)
         """
         The secondary objects that handlers have read or written but the watch has not delivered, each with its primary
         objects.
         """
-
-    @property
-    def resource(self) -> Resource:
-        """Return the secondary resource."""
-        return self.relation.resource.current
 
     def adopt(self) -> None:
         """
@@ -86,7 +80,7 @@ class Dependents:
     def _deliver(self, change: Change, concerned: Collection[Key]) -> None:
         name = name_of(change.body)
         # Keep tracking the object for the primaries that this event does not reach, such as a newer owner.
-        if (met := self._tracked.pop(name, None)) and (waiting := tuple(key for key in met if key not in concerned)):
+        if (met := self._tracked.pop(name, None)) and (waiting := [key for key in met if key not in concerned]):
             self._tracked[name] = waiting
         if not concerned:
             return
@@ -98,7 +92,8 @@ class Dependents:
             by = "kopf-state"
         if by:
             type_ = EVENT_TYPES[change.type]
-            self._on_filtered(FilteredEvent(type_, by, self._scheduler.name, self.resource, change.uid, change.body))
+            resource = self.relation.resource.current
+            self._on_filtered(FilteredEvent(type_, by, self._scheduler.name, resource, change.uid, change.body))
             return
         self._trigger(others, name, change)
 
@@ -112,7 +107,7 @@ class Dependents:
         for uid in dict.fromkeys(filter(None, uids)):
             if change is None or _may_follow_deletion(change, uid):
                 self._scheduler.note_lost_child(uid)
-            self._scheduler.schedule_for_secondary(uid, self.resource.kind, *source, change)
+            self._scheduler.schedule_for_secondary(uid, self.relation.resource.current.kind, *source, change)
 
     def track(self, raw: Raw, is_late: bool) -> None:
         """
@@ -128,7 +123,7 @@ class Dependents:
             return
         # The deletion of a cached object reaches only the primaries in the index, which lags behind a change of owner.
         indexed = set(self.relation.primaries_of_cached((namespace, name)))
-        keys = tuple(key for key in self.relation.related(raw) if key not in indexed)
+        keys = [key for key in self.relation.related(raw) if key not in indexed]
         if is_late:
             self._trigger(keys, (namespace, name), None)
         elif keys:

@@ -6,12 +6,13 @@ only with the queries under its features, and a new query only with the objects 
 """
 
 import dataclasses
-from collections.abc import Collection, Hashable, Iterable, Iterator, KeysView, Mapping
+from collections.abc import Collection, Iterable, Iterator, KeysView, Mapping
 from typing import NamedTuple
 
 from opkit._core.api.body import Raw, metadata
 from opkit._core.api.selector import LabelSelector
 from opkit._runtime.cache.store import Store
+from opkit._runtime.sources.relations import add_member, remove_member
 
 
 class _Feature(NamedTuple):
@@ -157,17 +158,3 @@ def _rarest_requirement(query: LabelQuery, index: Mapping[_Feature, Collection[o
             choices.append([_Feature(key=requirement.key)])
     choices.append([_Feature(query.namespace)])
     return min(choices, key=lambda features: sum(len(index.get(feature, ())) for feature in features))
-
-
-def add_member[K: Hashable, V: Hashable](index: dict[K, dict[V, None]], keys: Iterable[K], member: V) -> None:
-    """Add a member under each key of an index. Unlike sets, dicts have the same order in every process."""
-    for key in keys:
-        index.setdefault(key, {})[member] = None
-
-
-def remove_member[K: Hashable, V: Hashable](index: dict[K, dict[V, None]], keys: Iterable[K], member: V) -> None:
-    """Undo `add_member`, and drop the keys that become empty."""
-    for key in keys:
-        del index[key][member]
-        if not index[key]:
-            del index[key]

@@ -6,7 +6,7 @@ The previous run may have been in another process, whose writes no cache here is
 
 from collections.abc import Callable, Iterable
 
-from opkit._core.api.body import Raw, identity, is_deleting, metadata
+from opkit._core.api.body import Raw, identity, is_deleting, metadata, name_of
 from opkit._core.api.marks import GROUP_LABEL, OWNER_LABEL
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.watch import WatchOptions
@@ -17,12 +17,12 @@ from opkit._runtime.cache.progress import Scope, WatchProgress
 from opkit._runtime.cache.store import Store
 from opkit._runtime.observers.observer import Write
 from opkit._runtime.scheduling.sync_waits import WatchKey
-from opkit._runtime.sources.children import Children
 from opkit._runtime.sources.dependents import Dependents
 from opkit._runtime.sources.overlay import Overlay
 from opkit._runtime.sources.reader import SecondaryReader, both_selectors
+from opkit._runtime.sources.relations import Children
 from opkit._runtime.sources.resolved_references import ResolvedSelector
-from opkit._runtime.sources.secondary import Lookup, Name, name_of
+from opkit._runtime.sources.secondary import Lookup, Name
 from opkit._runtime.writer.concurrency import map_concurrently
 from opkit._runtime.writer.writer import Writer
 

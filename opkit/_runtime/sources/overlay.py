@@ -8,12 +8,12 @@ import collections
 import math
 from collections.abc import Iterable
 
-from opkit._core.api.body import Raw, identity, metadata
+from opkit._core.api.body import Raw, identity, metadata, name_of
 from opkit._core.bounded_dict import BoundedDict
 from opkit._runtime.cache.progress import Scope, WatchProgress, version_number
 from opkit._runtime.cache.store import Store
-from opkit._runtime.sources.label_index import add_member, remove_member
-from opkit._runtime.sources.secondary import Key, Lookup, Name, name_of
+from opkit._runtime.sources.relations import add_member, remove_member
+from opkit._runtime.sources.secondary import Key, Lookup, Name
 
 # A delete response has no resource version that the watch could catch up with, so only the newest tombstones are kept.
 _MAX_TOMBSTONES = 10_000
@@ -96,7 +96,7 @@ class Overlay:
             if (newer := self._get(name_of(raw))) is None or not self.is_ahead(newer)
         }
         for key in keys:
-            found.update((name, raw) for name, raw in self._under(key, lookup).items() if self.is_ahead(raw))
+            found |= {name: raw for name, raw in self._under(key, lookup).items() if self.is_ahead(raw)}
         return self._existing(found.values())
 
     def _existing(self, found: Iterable[Raw]) -> list[Raw]:

@@ -11,7 +11,7 @@ import contextlib
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator
 
-from opkit._core.api.body import Raw, identity, metadata, reference
+from opkit._core.api.body import Raw, identity, metadata, name_of, reference
 from opkit._core.api.protocol import ClusterApi, Mark, WatchScope
 from opkit._core.api.resource import Resource
 from opkit._core.api.watch import WatchOptions, cached_metadata
@@ -22,12 +22,12 @@ from opkit._runtime.cache.informer import Informer
 from opkit._runtime.cache.progress import Scope, version_number
 from opkit._runtime.observers.observer import Write
 from opkit._runtime.scheduling.sync_waits import AwaitedLists, WatchKey
-from opkit._runtime.sources.children import Children
 from opkit._runtime.sources.dependents import Dependents
 from opkit._runtime.sources.overlay import Overlay, is_removed
 from opkit._runtime.sources.referenced import Referenced
+from opkit._runtime.sources.relations import Children
 from opkit._runtime.sources.resolved_references import NO_REFERENCES, ResolvedReferences
-from opkit._runtime.sources.secondary import Lookup, name_of
+from opkit._runtime.sources.secondary import Lookup
 from opkit._runtime.writer.concurrency import map_concurrently
 from opkit._runtime.writer.writer import Writer
 from opkit.errors import ApiError, Forbidden, NotSynced, is_not_leading
@@ -230,7 +230,7 @@ class SecondaryReader:
         self, primary: Raw, required: list[str | None] | None = None, lookup: Lookup | None = None
     ) -> list[Raw]:
         """Return the known secondary objects, if the `required` namespaces, by default all of them, are synced."""
-        if unsynced := self._unsynced(primary, required):
+        if self._progress.unsynced and (unsynced := self._unsynced(primary, required)):
             raise self._unsynced_error(primary, unsynced, is_narrowed=required is not None)
         return self._merge(self._overlay, self._relation.cached(primary, lookup), primary, lookup)
 
@@ -239,8 +239,6 @@ class SecondaryReader:
         scopes = self._progress.scopes
         unsynced = self._progress.unsynced
         if required is None:
-            if not unsynced:
-                return set()
             required = self._namespaces(primary, unsynced)
         unsynced = unsynced.intersection(map(self._progress.scope_of, required) if None in scopes else required)
         return unsynced and unsynced - self._denied_namespaces(primary, unsynced)
@@ -277,7 +275,7 @@ class SecondaryReader:
     def _merge(self, overlay: Overlay, found: list[Raw], primary: Raw, lookup: Lookup | None) -> list[Raw]:
         if not overlay.is_empty():
             found = overlay.merge(found, self._relation.keys_of(primary, lookup), lookup)
-        return self._references(primary).narrow(found)
+        return found if self._referenced is None else self._referenced.references(primary).narrow(found)
 
     async def children(self, primary: Raw, labels: str, *, is_refreshed: bool, is_reconcile: bool) -> list[Raw]:
         """

@@ -8,7 +8,7 @@ import dataclasses
 from collections.abc import Callable, Collection, Iterator
 from typing import NamedTuple
 
-from opkit._core.api.body import Raw, identity
+from opkit._core.api.body import Raw, identity, name_of
 from opkit._core.api.resource import TrackedResource
 from opkit._runtime.cache.store import Change, ChangeType, Store
 from opkit._runtime.sources.any_references import KindIndex
@@ -16,7 +16,7 @@ from opkit._runtime.sources.label_index import Labeled, LabelQuery
 from opkit._runtime.sources.references import ChainedIndex, ReferenceIndex, names_among, selectors_among
 from opkit._runtime.sources.relations import Concerned, Relation
 from opkit._runtime.sources.resolved_references import ResolvedReferences, ResolvedSelector
-from opkit._runtime.sources.secondary import Key, Lookup, Name, name_of
+from opkit._runtime.sources.secondary import Key, Lookup, Name
 from opkit._runtime.sources.targets import SelectorTarget, Target
 from opkit.errors import NotSynced, PermanentError
 

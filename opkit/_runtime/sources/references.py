@@ -9,7 +9,8 @@ from collections.abc import Callable, Iterable, Iterator
 from opkit._core.api.body import Raw, identity, reference
 from opkit._logging import get_logger
 from opkit._runtime.cache.store import Store
-from opkit._runtime.sources.label_index import LabelIndex, add_member, remove_member
+from opkit._runtime.sources.label_index import LabelIndex
+from opkit._runtime.sources.relations import add_member, remove_member
 from opkit._runtime.sources.secondary import Key, Name
 from opkit._runtime.sources.targets import SelectorTarget, Target
 from opkit.errors import InvalidObject, InvalidValue, NotSynced, PermanentError, describe_for_users

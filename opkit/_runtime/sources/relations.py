@@ -1,13 +1,18 @@
 """Relate the objects of one secondary resource to the primary objects of one controller, in both directions."""
 
 import abc
-from collections.abc import Collection, Iterable, Set
+from collections.abc import Collection, Hashable, Iterable, Set
 
-from opkit._core.api.body import Raw, identity, metadata, reference
+from opkit._core.api.body import Raw, identity, is_deleting, metadata, name_of, reference
+from opkit._core.api.children import annotation_of, is_kept, labeled_owner_of
+from opkit._core.api.marks import KEEP_ANNOTATION
 from opkit._core.api.resource import TrackedResource
 from opkit._logging import get_logger
 from opkit._runtime.cache.store import Change, ChangeType, Store
-from opkit._runtime.sources.secondary import Key, Lookup, Name, Relate, name_of
+from opkit._runtime.children.decisions import is_own, is_released
+from opkit._runtime.children.marks import RETAINED, is_cross_namespace, owner_in_origin, read_marks
+from opkit._runtime.children.marks import Relation as Kinship
+from opkit._runtime.sources.secondary import Key, Lookup, Name, Relate
 
 logger = get_logger("opkit.secondary")
 
@@ -77,7 +82,10 @@ class PrimaryIndex(Relation):
         before = self._keys.get(change.uid, ())
         # Also for a deletion: a mapper that uses an index may name other primaries than it did before.
         after = self.related(change.body, before)
-        self._move(change.uid, before, () if change.type is ChangeType.DELETED else after)
+        if change.type is ChangeType.DELETED:
+            self._move(change.uid, before, ())
+        elif after != before:
+            self._move(change.uid, before, after)
         # An object that moves to another primary object also affects the old one.
         return [(change, {*before, *after})]
 
@@ -85,8 +93,6 @@ class PrimaryIndex(Relation):
         self._move(uid, self._keys.get(uid, ()), ())
 
     def _move(self, uid: str, before: tuple[Key, ...], after: tuple[Key, ...]) -> None:
-        if before == after:
-            return
         for key in before:
             if isinstance(uids := self._uids[key], set) and len(uids) > 1:
                 uids.discard(uid)
@@ -128,3 +134,115 @@ class PrimaryIndex(Relation):
     def __len__(self) -> int:
         """Return the number of secondary objects that have a primary object."""
         return len(self._keys)
+
+
+class Children(PrimaryIndex):
+    """
+    Index the objects of an owned resource by the UIDs of their owners, and detached ones by their owner's name.
+
+    A child is *detached* if `cluster.sync` would treat it as the owner's, although nothing on it has the owner's UID.
+    It was restored, cloned, orphaned, released, or retained for a former owner (rule 13.14).
+    """
+
+    def __init__(
+        self,
+        resource: TrackedResource,
+        store: Store,
+        owner: TrackedResource,
+        operator: str,
+        *,
+        crosses_namespaces: bool,
+        is_triggered_by_released: bool,
+    ) -> None:
+        super().__init__(resource, store, owners(owner, cross_namespace=crosses_namespaces))
+        self._is_triggered_by_released = is_triggered_by_released
+        self._owner = owner
+        self._operator = operator
+        self._crosses_namespaces = crosses_namespaces
+
+    def update(self, change: Change) -> Concerned:
+        concerned = super().update(change)
+        if change.type is ChangeType.DELETED:  # a read by name may have returned it to any of these
+            owner = owner_in_origin(change.body, self._owner.current)
+            return [(seen_as, {*keys, owner} if owner else keys) for seen_as, keys in concerned]
+        if self._is_triggered_by_released or annotation_of(change.body, KEEP_ANNOTATION) in (None, RETAINED):
+            return concerned
+        return [(seen_as, [key for key in keys if isinstance(key, str)]) for seen_as, keys in concerned]
+
+    def lookup_keys(self, raw: Raw) -> tuple[Key, ...]:
+        return tuple(dict.fromkeys([*self.related(raw), name_of(raw)]))
+
+    def keys_of(self, primary: Raw, lookup: Lookup | None = None) -> tuple[Key, ...]:
+        return (identity(primary),)
+
+    def count(self, uid: str) -> int:
+        """Return the number of an owner's cached children."""
+        return len(self._uids.get(uid, ()))
+
+    def detached_keys(self, owner: Raw, lookup: Lookup | None) -> list[Key]:
+        """Return the keys under which an owner's detached children are found, among other objects."""
+        return [name_of(owner)] if lookup is None else [name_of(owner), self._place_of(lookup, owner)]
+
+    def cached_candidates(self, owner: Raw, lookup: Lookup | None) -> list[Raw]:
+        """Return the cached objects that may be detached children of an owner."""
+        named = self._uids.get(name_of(owner), ())
+        if lookup is None:
+            attached = self._uids.get(identity(owner), ())
+            return self._among([uid for uid in named if uid not in attached], None)
+        namespace, name = self._place_of(lookup, owner)
+        return [*self._among(named, lookup), *filter(None, [self.store.find(name, namespace)])]
+
+    def _place_of(self, lookup: Lookup, owner: Raw) -> tuple[str | None, str]:
+        """Return where to look for a child whose `opkit/origin` is missing, or names another namespace."""
+        if not self.resource.current.namespaced:
+            return None, lookup.name
+        return lookup.namespace or metadata(owner).get("namespace"), lookup.name
+
+    def is_detached(self, raw: Raw, owner: Raw, *, with_released: bool) -> bool:
+        """Return whether an object is a detached child of an owner."""
+        is_outside = is_cross_namespace(owner, raw)
+        if (is_outside and not self._crosses_namespaces) or identity(owner) in self.related(raw):
+            return False
+        marks = read_marks(raw, self._operator, owner, recognizes_clones=True)
+        if is_deleting(raw) or (marks.controller is Kinship.PREDECESSOR and marks.synced_for is Kinship.NONE):
+            return False  # it goes with a former owner, and would keep the handler from creating its own
+        return is_own(marks, is_cross_namespace=is_outside) and (with_released or not is_released(marks))
+
+
+def owners(resource: TrackedResource, *, cross_namespace: bool = False) -> Relate:
+    """
+    Return a function that returns the UIDs of an object's owners of the kind `resource`, whether controlling or not.
+
+    For a child without an owner reference, it adds the owner's name, which outlasts the UID.
+    """
+
+    def relate(raw: Raw) -> list[Key]:
+        found: list[Key] = []
+        primary = resource.current
+        for owner in metadata(raw).get("ownerReferences") or ():
+            if owner.get("kind") == primary.kind and (uid := owner.get("uid")):
+                version = owner.get("apiVersion")
+                if version == primary.api_version or str(version or "").rpartition("/")[0] == primary.group:
+                    found.append(str(uid))
+        is_referenced = bool(found)
+        if (cross_namespace or (not is_referenced and is_kept(raw))) and (uid := labeled_owner_of(raw)) is not None:
+            found.append(uid)
+        if not is_referenced and (name := owner_in_origin(raw, primary)) is not None:
+            found.append(name)
+        return found
+
+    return relate
+
+
+def add_member[K: Hashable, V: Hashable](index: dict[K, dict[V, None]], keys: Iterable[K], member: V) -> None:
+    """Add a member under each key of an index. Unlike sets, dicts have the same order in every process."""
+    for key in keys:
+        index.setdefault(key, {})[member] = None
+
+
+def remove_member[K: Hashable, V: Hashable](index: dict[K, dict[V, None]], keys: Iterable[K], member: V) -> None:
+    """Undo `add_member`, and drop the keys that become empty."""
+    for key in keys:
+        del index[key][member]
+        if not index[key]:
+            del index[key]

@@ -4,10 +4,10 @@ import functools
 from collections.abc import Collection, Set
 from typing import NamedTuple
 
-from opkit._core.api.body import Raw
+from opkit._core.api.body import Raw, name_of
 from opkit._core.api.names import dns_label_problems
 from opkit._runtime.sources.label_index import Labeled, LabelQuery
-from opkit._runtime.sources.secondary import Lookup, Name, name_of
+from opkit._runtime.sources.secondary import Lookup, Name
 
 
 class ResolvedSelector(NamedTuple):

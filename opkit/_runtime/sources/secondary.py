@@ -1,12 +1,9 @@
-"""Name primary and secondary objects, and find the primary objects in owner references and in a mapper's result."""
+"""Name primary and secondary objects, and find the names in the result of a user's function."""
 
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, NamedTuple
 
-from opkit._core.api.body import Raw, metadata
-from opkit._core.api.children import is_kept, labeled_owner_of
-from opkit._core.api.resource import TrackedResource
-from opkit._runtime.children.marks import owner_in_origin
+from opkit._core.api.body import Raw
 from opkit.errors import InvalidType
 
 Name = tuple[str | None, str]
@@ -24,37 +21,6 @@ class Lookup(NamedTuple):
 
     name: str
     namespace: str | None
-
-
-def owners(resource: TrackedResource, *, cross_namespace: bool = False) -> Relate:
-    """
-    Return a function that returns the UIDs of an object's owners of the kind `resource`, whether controlling or not.
-
-    For a child without an owner reference, it adds the owner's name, which outlasts the UID.
-    """
-
-    def relate(raw: Raw) -> list[Key]:
-        found: list[Key] = []
-        primary = resource.current
-        for owner in metadata(raw).get("ownerReferences") or ():
-            if owner.get("kind") == primary.kind and (uid := owner.get("uid")):
-                version = owner.get("apiVersion")
-                if version == primary.api_version or str(version or "").rpartition("/")[0] == primary.group:
-                    found.append(str(uid))
-        is_referenced = bool(found)
-        if (cross_namespace or (not is_referenced and is_kept(raw))) and (uid := labeled_owner_of(raw)) is not None:
-            found.append(uid)
-        if not is_referenced and (name := owner_in_origin(raw, primary)) is not None:
-            found.append(name)
-        return found
-
-    return relate
-
-
-def name_of(raw: Raw) -> Name:
-    """Return the namespace and name of an object."""
-    meta = metadata(raw)
-    return meta.get("namespace"), str(meta.get("name"))
 
 
 def named(result: Any, namespace: str | None, *, namespaced: bool) -> Iterator[Name]:

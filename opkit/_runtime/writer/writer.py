@@ -25,8 +25,7 @@ from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.api.secret_errors import redact_marked
 from opkit._core.api.watch import cached_metadata
 from opkit._leaderelection.leader_state import LeaderState, Period
-from opkit._runtime.cache.freshness import UNKNOWN
-from opkit._runtime.cache.progress import version_number
+from opkit._runtime.cache.progress import UNKNOWN, version_number
 from opkit._runtime.cache.store import EVERYONE, WrittenBy
 from opkit._runtime.observers.observer import Observer, Write
 from opkit._runtime.writer.field_managers import is_last_writer

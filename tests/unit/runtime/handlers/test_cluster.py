@@ -304,7 +304,7 @@ def test_blocking_client_raises_in_the_event_loop(webapps):
     task = op._loop.create_task(misuse())
     op.drain()
     assert "can't be used in the event loop" in str(task.exception())
-    assert not kept[0]._access._calls, "nothing is left that would have to be awaited"
+    assert not kept[0]._access._calls.untouched(), "nothing is left that would have to be awaited"
 
 
 def test_poll_can_write_any_object_by_name(registry, event_injector):

@@ -4,7 +4,8 @@ import pytest
 
 from opkit import Resource
 from opkit._core.api.resource import TrackedResource
-from opkit._runtime.sources.secondary import named, owners
+from opkit._runtime.sources.relations import owners
+from opkit._runtime.sources.secondary import named
 
 WEBS = Resource("example.com", "v1", "webs", kind="Web")
 OWNER = {"apiVersion": "example.com/v1", "kind": "Web", "name": "a", "uid": "u1"}
