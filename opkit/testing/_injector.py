@@ -59,7 +59,7 @@ class FakeEventInjector(Harness):
     - `clients`: substitutes for injected library clients, such as `{"kubernetes": mock}`. By default, they use the
       simulated cluster.
     - `collect_garbage`: whether objects are deleted with their owners and namespaces.
-    - `crds`: one or more files or directories with CRDs, such as a Helm chart. They win over those beside the handlers.
+    - `crds`: one or more files or directories with CRDs. They win over those beside the handlers.
     - `production_pruning`: whether names are required, and `cluster.sync` allows for another operator, as in a cluster.
     - `production_rbac`: whether a request that the generated RBAC rules don't allow raises `MissingPermission`.
     - `installation`: the operator's value of `OPKIT_INSTALLATION`. With it, children are pruned as in a cluster.

@@ -37,7 +37,7 @@ def _flattened(sources: Iterable[Manifests]) -> Iterator[Path | Raw]:
 
 
 def _from_path(path: Path) -> Iterator[Raw]:
-    """Yield the objects in a file or directory. A file that has only CRDs may be a Helm template."""
+    """Yield the objects in a file or directory. A CRD in a Helm template gets an error with its fix."""
     for file in files_in(path):
         try:
             yield from load([file])
