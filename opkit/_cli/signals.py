@@ -229,9 +229,7 @@ class Signals:
         )
 
     def time_left(self) -> float | None:
-        """
-        Return the seconds until shutdown stops waiting for a blocked event loop, or `None` before the first signal.
-        """
+        """Return how long shutdown still waits for a blocked event loop, or `None` before the first signal."""
         if self._at is None:
             return None
         return max(0.0, self._at + self._operator.settings.shutdown.grace - time.monotonic()) + _CLEANUP_TIME

@@ -157,9 +157,7 @@ class IdleWatch:
         return [what] if now - self._incomplete_since < timeout else []
 
     def _unsynced_watches(self, *, has_failed: bool) -> list[str]:
-        """
-        Return the watches whose initial list is incomplete: those that failed too often if `has_failed`, else the rest.
-        """
+        """Return the watches without an initial list: with `has_failed` those that failed too often, else the rest."""
         streams = [stream for stream in self._operator.statistics().watches if not stream.listed]
         return [str(stream.scope) for stream in streams if (stream.failures >= _MAX_LIST_FAILURES) is has_failed]
 

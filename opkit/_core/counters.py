@@ -153,17 +153,13 @@ class ControllerCounters(QueueCounters):
 
     @property
     def worked(self) -> Histogram:
-        """
-        Return the histogram of seconds spent processing reconcile requests, including those that called no handler.
-        """
+        """Return the seconds spent on requests, including those that called no handler."""
         self._sum_up()
         return self._worked
 
     @property
     def took(self) -> Histogram:
-        """
-        Return the histogram of reconcile durations, including finalizers and patches. Skipped reconciles are left out.
-        """
+        """Return the durations of the reconciles that were not skipped, with finalizers and patches."""
         self._sum_up()
         return self._took
 
@@ -207,9 +203,7 @@ class RequestCounters:
 
     @property
     def counts(self) -> collections.Counter[tuple[str, str]]:
-        """
-        Return the API request counts by HTTP method and status code. The code is `<error>` if there was no response.
-        """
+        """Return the counts by HTTP method and status code, which is `<error>` without a response."""
         self._sum_up()
         return self._counts
 
@@ -227,9 +221,7 @@ class LeaseCounters:
         self.renewals = Histogram(REQUEST_BOUNDS)
         """The latency of Lease renewals, in seconds."""
         self.get_requests = 0
-        """
-        The number of GET requests for a Lease, which are needed after a write conflict or without a working watch.
-        """
+        """The reads of a Lease, which follow a write conflict or replace a failing watch."""
         self.transitions = 0
         """The number of times that this replica became the leader."""
         self.overdue_renewals = 0

@@ -17,9 +17,7 @@ def escape_line(text: str) -> str:
 
 
 def without_credentials(url: str) -> str:
-    """
-    Return a URL without user, password and query, even if it is malformed, as with an unescaped `/` in the password.
-    """
+    """Remove the user, password and query, even from a malformed URL, as with a `/` in the password."""
     scheme = found[0] if (found := re.match(r"[\w+.-]+://", url)) else ""
     user, _, address = url.removeprefix(scheme).rpartition("@")
     # After a `?`, the `@` may be part of a password in the query.
@@ -27,9 +25,7 @@ def without_credentials(url: str) -> str:
 
 
 def safe_repr(value: object) -> str:
-    """
-    Return a `repr` for error messages that shows only scalars, because any other value may be the body of a Secret.
-    """
+    """Return a `repr` that shows only scalars, because any other value may be the body of a Secret."""
     if isinstance(value, str | int | float | None):
         return repr(value)
     if isinstance(value, tuple):

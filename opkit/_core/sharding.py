@@ -14,9 +14,7 @@ from typing import Any
 _FORMAT = 1
 
 MAX_SHARDS = 1024
-"""
-The maximum number of shards. More would enlarge the Lease annotation that assigns them without improving the balance.
-"""
+"""More shards would enlarge the Lease annotation that assigns them, without improving the balance."""
 
 # 64-bit FNV-1a, the hash that the API server uses for sharding.
 _OFFSET, _PRIME, _MASK = 0xCBF29CE484222325, 0x100000001B3, 0xFFFFFFFFFFFFFFFF
@@ -120,9 +118,7 @@ class ShardMap:
         return max(able, key=lambda name: (shard_of_text(f"{shard} {resource} {name}", 1 << 32), name))
 
     def owner(self, shard: int, resource: str) -> str | None:
-        """
-        Return the replica that reconciles a shard of a resource, or `None` if no replica has handlers for the resource.
-        """
+        """Return the replica that reconciles a shard, or `None` if none has handlers for the resource."""
         found = next((name for name, member in self.members.items() if shard in member.shards), None)
         if found is None or resource in self.members[found].serves:
             return found

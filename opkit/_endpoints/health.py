@@ -79,10 +79,7 @@ class Phase(enum.StrEnum):
     """API discovery is still running, or the caches are not synced yet."""
     READY = "ready"
     CUT_OFF = "cut off"
-    """
-    The operator can't work: the Redis or PostgreSQL queue is unavailable, leader election is blocked, or the API server
-    denies every watch.
-    """
+    """The shared queue is unavailable, leader election is blocked, or the API server denies every watch."""
     STANDBY = "standby"
     """The caches are synced, and this replica is not the leader."""
     STOPPING = "stopping"

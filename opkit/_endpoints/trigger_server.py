@@ -117,7 +117,6 @@ class _Server:
 
 
 def _object_from_path(request: aiohttp.web.Request) -> tuple[str, str | None, str]:
-    """Return the resource, namespace and name from the request path."""
     place = request.match_info
     return place["resource"], place.get("namespace"), place["name"]
 
@@ -129,9 +128,7 @@ def _is_allowed(request: aiohttp.web.Request, token: bytes) -> bool:
 
 
 async def _forward(request: aiohttp.web.Request, address: str) -> aiohttp.web.Response:
-    """
-    Forward an HTTP request to the replica that reconciles the object, with a header that prevents a second forward.
-    """
+    """Forward a request to the object's replica, with a header that prevents a second forward."""
     headers = {"Authorization": request.headers["Authorization"], _FORWARDED: "1"}
     try:
         async with (

@@ -162,9 +162,7 @@ def _entries(folder: Path) -> list[Path]:
 
 
 def _documents(file: Path, warn: Warn, *, is_named: bool = False) -> Iterator[Any]:
-    """
-    Yield a file's YAML documents that may be CRDs, each parsed separately so that one invalid template hides no others.
-    """
+    """Yield the documents that may be CRDs. Each is parsed alone, so that an invalid one hides no others."""
     try:
         data = reader.read_bytes(file)
     except (OSError, reader.FileError) as error:

@@ -45,9 +45,7 @@ _MARK_AFTER_SEPARATOR = re.compile(r"^(?:\ufeff(?=---)|(---.*\n)\ufeff)", re.MUL
 
 
 class _Error(yaml.MarkedYAMLError):
-    """
-    Report a YAML error by line number, without quoting values, tags or anchors, because any of them may be a password.
-    """
+    """Report a YAML error by line number, and quote no value, tag or anchor, which may be a password."""
 
 
 def load_all(text: str, *, allow_duplicate_keys: bool = False, unique_keys: Collection[str] = ()) -> list[Any]:
@@ -138,9 +136,7 @@ def _no_number(name: str) -> NoReturn:
 
 
 class _Reader:
-    """
-    Build JSON values from YAML parser events. Duplicate keys are collected in `duplicates` if given, or else raise.
-    """
+    """Build JSON values from parser events. Duplicate keys raise, unless `duplicates` collects them."""
 
     def __init__(
         self, text: str | bytes, *, aliases: bool, duplicates: list[str] | None, unique_keys: Collection[str] = ()

@@ -26,9 +26,7 @@ def too_deep() -> LimitError:
 
 
 def check_depth(value: Any, below: int = 0) -> None:
-    """
-    Raise `LimitError` if a JSON value is nested too deeply. `below` is the number of levels that enclose the value.
-    """
+    """Raise `LimitError` for a value that is nested too deeply. `below` counts the levels around it."""
     level = [value] if isinstance(value, (dict, list)) else []
     while level and below <= DEPTH:
         below += 1

@@ -81,9 +81,7 @@ class Kinds:
         return found or (_listed(selector.group, selector.name) if selector.group is not None else None)
 
     def find(self, selector: ResourceSelector) -> RbacKind:
-        """
-        Return the resource that a handler's selector names. Raises `ValueError` if its group or plural is unknown.
-        """
+        """Return the resource that a selector names. Raises `ValueError` for an unknown group or plural."""
         if (found := self.get(selector)) is not None:
             return found
         if selector.group is None:
@@ -99,9 +97,7 @@ class Kinds:
         return self.named(selector.group, selector.name)
 
     def named(self, group: str, plural: str) -> RbacKind:
-        """
-        Return the resource with this group and plural. An unknown resource is assumed to be a namespaced custom one.
-        """
+        """Return a resource. An unknown one is assumed to be a namespaced custom resource."""
         for kind in self._known:
             if (kind.group, kind.plural) == (group, plural):
                 return kind

@@ -22,9 +22,7 @@ Reader = Callable[[Any, list[str]], Any]
 
 
 class _TypeMismatch(DecodeError):
-    """
-    Report a JSON value whose type does not match its Go field. Each enclosing struct adds its field name to `path`.
-    """
+    """Report a value that does not match its Go field. Each enclosing struct adds its field to `path`."""
 
     def __init__(self, value: Any, go: str) -> None:
         super().__init__()
@@ -60,9 +58,7 @@ def decode(type: str, value: Any, unknown: list[str]) -> Raw:
 
 @functools.cache
 def _reader(type: str, go: str) -> Reader:
-    """
-    Return the decoding function for a Go type such as `[]core.v1.Container`. `go` is the type's name in error messages.
-    """
+    """Return the decoder of a Go type such as `[]core.v1.Container`, which errors call `go`."""
     if type.startswith("[]"):
         return _list_reader(type[2:], _element_go_name(go, "[]", type[2:]), go)
     if type.startswith("{}"):
@@ -105,9 +101,7 @@ def _omits_empty(field: Field) -> bool:
 
 
 def _embedded_field_names(type: Type) -> Iterator[tuple[str, str]]:
-    """
-    Yield each field that a Go type gets from embedded structs, with the qualified name that Go's errors use for it.
-    """
+    """Yield each field from embedded structs, with the qualified name that Go's errors use."""
     for field in type.numbered.values():
         if not field.name:
             below = named(field.type)
@@ -310,9 +304,7 @@ def _read_anything(value: Any, unknown: list[str]) -> Any:
 
 
 def _read_schema(value: Any, unknown: list[str]) -> Any:
-    """
-    Decode a CRD schema field that holds a schema, or a list of schemas or strings. Unknown fields are dropped silently.
-    """
+    """Decode a schema, or a list of schemas or strings. Unknown fields are dropped silently."""
     if value.__class__ is dict:
         return decode("apiextensions.v1.JSONSchemaProps", value, [])
     if value.__class__ is list:

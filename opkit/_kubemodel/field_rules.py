@@ -25,9 +25,7 @@ class MergeRules(Protocol):
 
     @property
     def keys(self) -> Mapping[str, Any]:
-        """
-        Return the list's `x-kubernetes-list-map-keys`, each with its default or `None`. Empty for other list types.
-        """
+        """Return the `x-kubernetes-list-map-keys`, if any, each with its default or `None`."""
 
     @property
     def is_set(self) -> bool:

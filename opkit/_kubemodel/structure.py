@@ -14,9 +14,7 @@ Unknown = list[str]
 
 
 class SchemaNode:
-    """
-    Prune unknown fields and apply defaults for one node of a structural schema. Child nodes are created on first use.
-    """
+    """Prune and default one node of a structural schema. Its children are created on first use."""
 
     __slots__ = (
         "_additional",
@@ -116,10 +114,7 @@ class SchemaNode:
         ]
 
     def default(self) -> Any:
-        """
-        Return a copy of this schema's `default` with the defaults of its own fields applied, or `None` if there is
-        none.
-        """
+        """Return a copy of the `default`, if any, with the defaults of its own fields."""
         value = self.schema.get("default")
         return self.complete(clone(value), []) if value is not None else None
 
@@ -155,9 +150,7 @@ class SchemaValue(NamedTuple):
 
 
 def walk(value: Any, structure: SchemaNode, path: str = "") -> Iterator[SchemaValue]:
-    """
-    Yield a value and each nested value that the schema describes, parents first, each with its path and schema node.
-    """
+    """Yield each value that the schema describes, parents first, with its path and its node."""
     yield SchemaValue(path, value, structure)
     if isinstance(value, dict):
         for key, item in value.items():

@@ -75,9 +75,7 @@ class Type:
 
 @functools.cache
 def go_name(type: str) -> str:
-    """
-    Return Go's spelling of a type from `types.json`, such as `map[string]string` for `{}string`. Aliases are ignored.
-    """
+    """Return Go's spelling of a type, such as `map[string]string` for `{}string`. Aliases are ignored."""
     if type.startswith("[]"):
         return f"[]{go_name(type[2:])}"
     if type.startswith("{}"):

@@ -107,9 +107,7 @@ class LeadershipHandle:
 
 
 class SharderElector:
-    """
-    Run a user's `opkit.Sharder` as a custom elector that reports leadership whenever its assignment changes.
-    """
+    """Run an `opkit.Sharder` as an elector that reports leadership whenever its assignment changes."""
 
     def __init__(self, scope: Sharder) -> None:
         self._scope = scope

@@ -127,14 +127,10 @@ class ElectionLoop:
         self._sending: set[asyncio.Task[None]] = set()
         self._last_error: str | None = None
         self._rejections: dict[str, tuple[str, float]] = {}
-        """
-        The reason why the API server rejected the last write of each Lease, and the time until which to report it.
-        """
+        """By Lease: why the API server rejected the last write, and until when to report that."""
 
     def act(self, action: Callable[[LeaseElector, float], None]) -> None:
-        """
-        Call `action` with the elector and the current time, then wake the loop. Call it in the election's event loop.
-        """
+        """Call `action` with the elector and the time, and wake the loop. Call it in the election's loop."""
         action(self.elector, self._clock.now())
         self._wake.set()
 

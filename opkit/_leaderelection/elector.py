@@ -108,9 +108,7 @@ class LeaseElector(Protocol):
     """Define a leader election state machine, which does no I/O. All times are seconds on one monotonic clock."""
 
     def tick(self, now: float, wall: datetime.datetime) -> Sequence[LeaseRequest]:
-        """
-        Return the Lease requests to send now. `wall` is the wall-clock time, used only for the Leases' timestamps.
-        """
+        """Return the requests to send now. `wall` is used only for the Leases' timestamps."""
 
     def due(self) -> float:
         """Return the time at which `tick` must be called next, or `math.inf` if only a response or event needs it."""

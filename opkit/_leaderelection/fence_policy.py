@@ -29,9 +29,7 @@ _HOLDS = 'variables.holder.startsWith(variables.pod) && variables.holder.lastInd
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Fence:
-    """
-    Describe an admission policy that lets the operator's service account write only from a pod that holds a Lease.
-    """
+    """Describe an admission policy that accepts the operator's writes only from a pod that holds a Lease."""
 
     lease: str
     namespace: str

@@ -86,9 +86,7 @@ class LeaderState:
         self.shares: ShardOwnership | None = None
         """This replica's shard ownership, if sharding is enabled. It is set before any controller exists."""
         self.fencing_token: int | None = None
-        """
-        The fencing token of the current leadership, which exceeds that of every earlier leader; `None` without one.
-        """
+        """It exceeds the token of every earlier leader."""
         self.is_leaving = False
         """Whether shutdown has begun, so running reconciles may finish but no new ones start. Any thread may set it."""
         self.now = now

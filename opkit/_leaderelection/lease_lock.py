@@ -73,9 +73,7 @@ class LeaseOwnership:
         return {record.renewed for record in self._unconfirmed}
 
     def confirm(self, record: LeaseRecord) -> None:
-        """
-        Record that a Lease write of ours took effect. Older unconfirmed writes are dropped: they would now conflict.
-        """
+        """Record that our write took effect. Older unconfirmed writes would now conflict, and are dropped."""
         sent = self._unconfirmed[record]
         for settled in [other for other, when in self._unconfirmed.items() if when <= sent]:
             del self._unconfirmed[settled]

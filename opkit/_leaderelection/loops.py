@@ -17,9 +17,7 @@ _JOIN_TIMEOUT = 1.0
 
 
 class ElectionHost(Protocol):
-    """
-    Let the operator schedule work in the event loop that runs the leader election, which may be in another thread.
-    """
+    """Let the operator schedule work in the election's event loop, which may be in another thread."""
 
     def submit[T](self, coroutine: Coroutine[Any, Any, T]) -> asyncio.Future[T]:
         """Run a coroutine in the election's loop. Call this in the operator's loop, which owns the returned future."""
@@ -28,9 +26,7 @@ class ElectionHost(Protocol):
         """Schedule a call in the election's loop, from any thread."""
 
     def is_responsive(self, timeout: float) -> bool:
-        """
-        Return whether the operator's loop has answered a ping within `timeout`. Poll this from the election's loop.
-        """
+        """Return whether the operator's loop has answered a ping in time. Poll it from the election's loop."""
 
     def close(self) -> None:
         """Stop the event loop that runs the leader election."""

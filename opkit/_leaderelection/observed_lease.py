@@ -42,21 +42,15 @@ class ObservedLease:
         self._has_existed = False
         """Whether the Lease was ever seen to exist."""
         self._is_expiry_postponed = False
-        """
-        Whether the Lease's expiry was already postponed for an API server outage since the holder last renewed it.
-        """
+        """Whether an API server outage has postponed the expiry since the holder's last renewal."""
 
     def is_older(self, body: Raw) -> bool:
-        """
-        Return whether a Lease is older than the last one observed. Responses and watch events can arrive out of order.
-        """
+        """Compare a Lease with the last one observed. Responses and events can arrive out of order."""
         version = version_of(body)
         return version is not None and self.version is not None and version < self.version
 
     def see(self, body: Raw | None, now: float, version: int | None = None) -> None:
-        """
-        Record the current Lease. A `body` of `None` means that the Lease does not exist at resource version `version`.
-        """
+        """Record the current Lease, or with `None` that it does not exist at `version`."""
         is_new, before = not self.is_seen, (self.record, self.body is None, self.is_shared)
         record, self.is_shared = LeaseRecord.of(body), annotation_of(body, SHARD_MAP_ANNOTATION) is not None
         is_first = body is not None and not self._has_existed

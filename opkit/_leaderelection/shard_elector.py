@@ -59,9 +59,7 @@ class Membership:
         self.map: ShardMap | None = None
         """The last valid assignment of shards to replicas."""
         self.version: str | None = None
-        """
-        The resourceVersion of the Lease that stores the shard map. It distinguishes shard maps with equal content.
-        """
+        """The resource version of the map's Lease, which distinguishes maps with equal content."""
         self.is_usable = False
         """Whether the Lease that stores the shard map currently has a valid one, so that `map` is up to date."""
         self.unknown_format: str | None = None
@@ -123,9 +121,7 @@ class Membership:
             del self.members[name]
 
     def rank(self, name: str) -> int:
-        """
-        Return a replica's index among the live replicas sorted by name, which staggers their writes to shared Leases.
-        """
+        """Return a replica's index among the live ones by name, which staggers writes to shared Leases."""
         return sum(other < name for other, seen in self.members.items() if seen.record.holder)
 
     def others(self, besides: str) -> list[ObservedLease]:
@@ -137,9 +133,7 @@ class Membership:
         ]
 
     def has_acknowledged(self, name: str, member: ShardMember) -> bool:
-        """
-        Return whether a replica has acknowledged the current shard map, and so starts no reconciles in lost shards.
-        """
+        """Return whether a replica knows the current map, and so starts no reconciles in lost shards."""
         seen = self.members[name]
         return seen.record.holder == member.process and lease_metadata.acknowledged_map_of(seen.body) == self.version
 
@@ -151,10 +145,7 @@ class Membership:
         )
 
     def desired_members(self) -> tuple[dict[str, ShardMember], set[str]]:
-        """
-        Return the replicas that belong in the shard map, with their current shards, and the names of those shutting
-        down.
-        """
+        """Return the replicas that belong in the map with their shards, and the names of those shutting down."""
         known: Mapping[str, ShardMember] = self.map.members if self.map is not None else {}
         members, leaving = {}, set()
         for name, seen in self.members.items():
@@ -171,9 +162,7 @@ class Membership:
         return members, leaving
 
     def has_other_layout(self) -> bool:
-        """
-        Return whether live replicas use another shard count or shard key, so that this replica must wait for them.
-        """
+        """Return whether live replicas use another shard count or key, so that this one must wait."""
         try:
             layout: str | None = str(read(annotation_of(self.lease.body, SHARD_MAP_ANNOTATION) or "").layout)
         except UnknownFormat:
@@ -257,9 +246,7 @@ class ShardMapWriter:
         return gone or any(name in before and before[name].shards for name in leaving)
 
     def write(self, now: float, *, may_write: bool) -> LeaseRequest | None:
-        """
-        Return the API request that writes the next shard map or reads its Lease, or `None` if this replica must wait.
-        """
+        """Return the request that writes the next map or reads its Lease, or `None` to wait."""
         self.due = now + self._times.retry_delay(self._random)
         lease = self._membership.lease
         if (self._must_read and lease.body is None) or (self._is_foreign and now < lease.free_at):
@@ -295,9 +282,7 @@ class ShardMapWriter:
         return LeaseRequest("update" if known else "create", self._membership.name, body, self._times.timeout)
 
     def on_response(self, request: LeaseRequest, response: Raw | ApiError, now: float) -> bool:
-        """
-        Process a response about the shard map's Lease, and return whether the shard assignment must be reevaluated.
-        """
+        """Process a response about the map's Lease, and return whether to reevaluate the assignment."""
         if request.verb == "get" and (not isinstance(response, ApiError) or response.status == 404):
             self.due = min(self.due, now)  # the write can follow now
         if isinstance(response, ApiError):
@@ -396,9 +381,7 @@ class ShardElector:
         container_id: str | None = None,
         address: str | None = None,
     ) -> None:
-        """
-        Set up one sharded replica. `identify` must return a new holder identity each time that the replica rejoins.
-        """
+        """Set up a replica. `identify` must return a new holder identity each time that it rejoins."""
         self.name = name
         self.member = f"{name}-{pod}"
         self._identify = identify
@@ -424,9 +407,7 @@ class ShardElector:
         self._assigned: ShardsByResource = {}
         """The shards that the shard map assigns to this replica, by resource, including those not yet handed over."""
         self._held: ShardsByResource = {}
-        """
-        The shards that this replica may reconcile, by resource: assigned to it and released by their previous owners.
-        """
+        """By resource: the shards that are assigned to this replica, and that their previous owners have released."""
         self._acknowledged_version: str | None = None
         """The resourceVersion of the last shard map that this replica has acknowledged in its Lease."""
         self._draining: frozenset[int] = frozenset()
@@ -502,9 +483,7 @@ class ShardElector:
         self._held = {name: shards & self._assigned.get(name, frozenset()) for name, shards in self._held.items()}
 
     def _may_take(self) -> bool:
-        """
-        Return whether this replica may start on its new shards: all replicas must have acknowledged the shard map.
-        """
+        """Return whether all replicas have acknowledged the map, so that this one may start on new shards."""
         map = self._membership.map
         if not self._membership.is_usable or map is None or self._acknowledged_version != self._version:
             return False
@@ -527,9 +506,7 @@ class ShardElector:
         return min(self._lock.due(), others)
 
     def _has_current_view(self) -> bool:
-        """
-        Return whether this replica knows the current state of the others: its Lease is renewed and its watch works.
-        """
+        """Return whether this replica's Lease is renewed and its watch works, so that it knows the others."""
         return self._state is ElectionState.LEADING and self._is_observable
 
     def tick(self, now: float, wall: datetime.datetime) -> Sequence[LeaseRequest]:
@@ -582,9 +559,7 @@ class ShardElector:
         self._join(now)
 
     def _join(self, now: float) -> None:
-        """
-        Start acquiring this replica's Lease, once its caches are synced and the other replicas' Leases are listed.
-        """
+        """Start acquiring this replica's Lease, once its caches are synced and the other Leases are listed."""
         if self._lock.may_take or self._is_leaving or not (self._is_ready and self._is_observable):
             return
         self._lock.may_take = True

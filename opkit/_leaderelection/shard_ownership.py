@@ -141,9 +141,7 @@ class ShardMapOwnership:
         self.known: Mapping[str, frozenset[int]] | None = None
         """For each kind, the shards whose objects are cached and synced, or `None` if all objects are cached."""
         self.given: Mapping[str, frozenset[int]] = {}
-        """
-        The shards that this replica owns or is about to own. Updated only if the replica caches just its own shards.
-        """
+        """The shards that this replica owns or will own. Updated only if it caches just its own shards."""
 
     def has(self, kind: str, raw: Raw) -> bool:
         return self.shard_of(raw) in self._held.get(kind, _NOTHING)

@@ -475,9 +475,7 @@ def use_defaults(version: str, registry: Registry | None = None) -> None:
 
 
 def event_filter[F: Callable[..., Any]](kind: FilterKind) -> Callable[..., Callable[[F], F]]:
-    """
-    Build the decorator `opkit.filter.add`, `.update`, `.delete` or `.generic` that registers a filter for a resource.
-    """
+    """Build the decorator `opkit.filter.add`, `.update`, `.delete` or `.generic`."""
 
     def declare(
         *resource: ResourceNamePart, controller: str | None = None, registry: Registry | None = None

@@ -32,7 +32,6 @@ class Internals(Switches):
 
     @property
     def queue_client(self) -> QueueClient | None:
-        """Return the client of the shared queue, if one is configured."""
         runtime = self.manager.runtime if self.manager is not None else None
         return runtime.queue_client if runtime is not None else None
 
@@ -42,7 +41,6 @@ class Internals(Switches):
         return self.manager.kopf if self.manager is not None else None
 
     def resources(self) -> list[ServedResource]:
-        """Return the resources that are being watched."""
         return list(self.manager.watches or ()) if self.manager is not None else []
 
     def polls(self, *, is_public: bool) -> dict[str, str]:

@@ -465,9 +465,7 @@ class Operator:
         )
 
     def _kinds(self) -> list[ServedResource]:
-        """
-        Return one watched resource per kind, so that the work queues that its API versions share are counted only once.
-        """
+        """Return one resource per kind, so that the queues that its versions share are counted once."""
         return list({id(served.coordinator): served for served in self._watches or ()}.values())
 
     def pending(self) -> list[Pending]:

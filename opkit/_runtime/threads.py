@@ -46,7 +46,6 @@ class Threads:
         self._working: dict[asyncio.Future[Any], str] = {}
 
     def executor(self, key: Hashable = None) -> ThreadPoolExecutor:
-        """Return the executor for a key, such as a kind."""
         if key not in self._executors:
             size = self._size if isinstance(self._size, int) else self._size()
             self._executors[key] = OwnExecutor(size, thread_name_prefix=self._prefix)

@@ -82,9 +82,7 @@ class Watchdog:
             self._wait_for(turned)
 
     def _wait_for(self, turned: threading.Event) -> None:
-        """
-        Wait until the blocked event loop runs again. During shutdown, call `give_up` to exit if that takes too long.
-        """
+        """Wait until the event loop runs again. During shutdown, call `give_up` if that takes too long."""
         until: float | None = None
         while not turned.wait(self._pause) and not self._stopped.is_set():
             if until is not None and time.monotonic() >= until:

@@ -60,14 +60,9 @@ class Entry:
     namespace: str | None
     name: str
     request: Request
-    """
-    The reconcile request, without an object body. Its key is the UID, and `due` and `retry_due` are seconds from now.
-    """
+    """The request, without a body. Its `due` and `retry_due` are seconds from now."""
     expirations: int = 0
-    """
-    The number of times in a row that a worker took this entry and never finished it, because it died or was
-    disconnected.
-    """
+    """How often in a row a worker took this entry, and then died or was disconnected."""
 
     @property
     def key(self) -> EntryKey:
@@ -191,10 +186,7 @@ class Completion:
 
     claim: Claim
     next_entry: Entry | None = None
-    """
-    The object's next shared-queue entry, such as a retry. With `None`, only what was queued during the reconcile
-    remains.
-    """
+    """The object's next entry, such as a retry. With `None`, only what was queued meanwhile remains."""
 
     @property
     def again(self) -> Entry | None:
@@ -297,10 +289,7 @@ class QueueBackend(Protocol):
         """
 
     async def close(self) -> None:
-        """
-        Disconnect from the shared queue. Its entries stay, and those that this worker has claimed are requeued on
-        expiry.
-        """
+        """Disconnect. The entries stay, and those that this worker has claimed are requeued on expiry."""
 
     async def identity(self) -> str:
         """
@@ -341,10 +330,7 @@ class QueueBackend(Protocol):
         """
 
     async def extend(self, holds: Sequence[Claim], hold: float) -> Sequence[Claim]:
-        """
-        Extend a worker's claims on shared-queue entries to `hold` seconds from now, and return those that already
-        expired.
-        """
+        """Extend a worker's claims to `hold` seconds from now, and return those that have expired."""
 
     async def done(self, ends: Sequence[Completion]) -> Sequence[Claim]:
         """
@@ -364,10 +350,7 @@ class QueueBackend(Protocol):
         """
 
     async def cancel(self, places: Sequence[EntryKey]) -> None:
-        """
-        Remove waiting entries from the shared queue. Reconciles in progress, and the retries they queue, are
-        unaffected.
-        """
+        """Remove waiting entries. Reconciles in progress, and their retries, are unaffected."""
 
     async def waiting(
         self, resource: str | None = None, uid: str | None = None, limit: int = 1000

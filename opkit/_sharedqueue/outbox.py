@@ -49,18 +49,12 @@ class Outbox:
         self._cancelled: dict[EntryKey, None] = {}
         self._has_items = asyncio.Event()
         self._next: asyncio.Future[None] | None = None
-        """
-        A future that completes when the shared queue has stored the buffered updates; `None` if no caller waits for
-        that.
-        """
+        """Completes when the queue has stored the buffered updates; `None` if no caller waits for that."""
         self._current: asyncio.Future[None] | None = None
         """A future that completes when the shared queue has stored the batch that is being sent."""
         self.is_unavailable = True
         self.has_overflowed = False
-        """
-        Whether the buffer overflowed during an outage and dropped an entry, so that all cached objects must be queued
-        again.
-        """
+        """Whether an outage has made the buffer drop an entry, so that all objects must be queued again."""
 
     def __len__(self) -> int:
         return len(self._entries)
@@ -70,10 +64,7 @@ class Outbox:
         return self._entries.get(place)
 
     def put(self, entry: Entry) -> Added:
-        """
-        Buffer an entry for sending to the shared queue, merging it into any unsent one for the same object and
-        controller.
-        """
+        """Buffer an entry, and merge it into any unsent one for the same object and controller."""
         waiting = self._entries.get(entry.key)
         if waiting is not None:
             before = waiting.request.due
@@ -87,20 +78,14 @@ class Outbox:
         return Added.SCHEDULED
 
     def cancel(self, place: EntryKey, *, everywhere: bool = True) -> Entry | None:
-        """
-        Remove and return an object's unsent queue entry. With `everywhere`, also remove its entry from the shared
-        queue.
-        """
+        """Remove and return an object's unsent entry. `everywhere` also removes the stored one."""
         if everywhere:
             self._cancelled[place] = None
             self._has_items.set()
         return self._entries.pop(place, None)
 
     async def stored(self) -> None:
-        """
-        Wait until the shared queue has stored all buffered updates. Raises `QueueBackendUnavailable` if it is
-        unreachable.
-        """
+        """Wait until all buffered updates are stored. Raises `QueueBackendUnavailable`."""
         if self._entries or self._cancelled:
             self._next = self._next or asyncio.get_running_loop().create_future()
             await asyncio.shield(self._next)
@@ -161,10 +146,7 @@ class CompletionBuffer:
     """Report finished reconciles to the shared queue in batches, which frees their objects for other workers."""
 
     def __init__(self, backend: QueueBackend, clock: Clock, on_lost: Callable[[Completion], None]) -> None:
-        """
-        Create the buffer of finished reconciles. `on_lost` receives each one whose claim on its queue entry had
-        expired.
-        """
+        """`on_lost` receives each finished reconcile whose claim had expired."""
         self._backend = backend
         self._clock = clock
         self._on_lost = on_lost

@@ -64,32 +64,22 @@ class _OtherOperatorError(QueueBackendError):
 
 
 class QueueClientListener(Protocol):
-    """
-    Define the callbacks with which the shared queue's client pauses, cancels and requeues the operator's reconciles.
-    """
+    """Let the shared queue's client pause, cancel and requeue the operator's reconciles."""
 
     def requeue_all(self) -> None:
         """Queue a reconcile of every cached object, because the shared queue may have lost entries."""
 
     def pause(self) -> None:
-        """
-        Cancel the active reconciles and start no new ones, because this worker's shared-queue claims are about to
-        expire.
-        """
+        """Cancel the active reconciles and start no more, because this worker's claims are about to expire."""
 
     def unpause(self) -> None:
         """Start reconciling again after `pause`, because the shared queue has extended this worker's claims."""
 
     def handle_stuck_runs(self) -> None:
-        """
-        Log, or end the process, if cancelled reconciles are still active when another worker may take over their
-        objects.
-        """
+        """Log, or end the process, if cancelled reconciles go on when another worker may take their objects."""
 
     def cancel(self, resource: str, uid: str, grace: float) -> None:
-        """
-        Stop an object's reconcile within `grace` seconds, because its claim is lost and another worker may have it.
-        """
+        """Stop a reconcile within `grace` seconds, because another worker may have its object."""
 
 
 class QueueClient:
@@ -210,9 +200,7 @@ class QueueClient:
             self._maintain_now.set()
 
     def serve(self, fill: Step) -> None:
-        """
-        Start a task that calls `fill` in a loop, to prefetch a controller's work from the shared queue, until shutdown.
-        """
+        """Call `fill` in a loop until shutdown, to prefetch a controller's work."""
         self._takers.add(self._loop.create_task(self._repeat(fill), name="prefetching from the shared queue"))
 
     def begin(self) -> None:
@@ -224,10 +212,7 @@ class QueueClient:
         self._leaving.set()
 
     async def finish(self) -> None:
-        """
-        Send the buffered updates to the shared queue within a time limit, and disconnect. All reconciles must have
-        ended.
-        """
+        """Send the buffered updates within a time limit, and disconnect. All reconciles must have ended."""
         self.leave()
         if self._opened.is_set():
             with contextlib.suppress(TimeoutError):
@@ -253,10 +238,7 @@ class QueueClient:
                 await self._clock.sleep(_PAUSE)
 
     async def _repeat(self, step: Step) -> None:
-        """
-        Call `step` in a loop once the shared queue is connected, and retry after errors. Prefetch loops end at
-        shutdown.
-        """
+        """Call `step` in a loop once connected, and retry after errors. Prefetch loops end at shutdown."""
         await self._opened.wait()
         while not (self._leaving.is_set() and asyncio.current_task() in self._takers):
             try:

@@ -53,10 +53,7 @@ class SharedQueue:
     """
 
     def __init__(self, queue_client: QueueClient, clock: Clock, resource: str, controller: str, *, takes: bool) -> None:
-        """
-        Create the queue. With `takes=False`, this process only adds reconcile requests and leaves them to other
-        workers.
-        """
+        """With `takes=False`, this process only adds requests, and leaves them to other workers."""
         self._queue_client = queue_client
         self._clock = clock
         self._resource = resource
@@ -65,9 +62,7 @@ class SharedQueue:
         self._takes = takes
         self._running: dict[str, Claim] = {}
         self._again: dict[str, Request] = {}
-        """
-        By UID: the next request (such as a retry) of each object being reconciled, sent to the shared queue afterwards.
-        """
+        """By UID: the next request of each object being reconciled, which is sent when the run ends."""
         self._held: set[str] = set()
         self._wanted = asyncio.Event()
         """Set when a buffer wants entries that the backend may already have."""
@@ -129,10 +124,7 @@ class SharedQueue:
         return request
 
     def _next_free(self, buffer: _Buffer) -> str | None:
-        """
-        Return the UID of the first prefetched object that is not locked. Drop the entries whose claims this worker has
-        lost.
-        """
+        """Return the first prefetched object that is not locked. Drop the entries whose claims are lost."""
         while (uid := next((uid for uid in buffer.entries if uid not in self._held), None)) is not None:
             if self._queue_client.has(buffer.entries[uid][0]):
                 return uid
@@ -177,17 +169,11 @@ class SharedQueue:
         return EntryKey(self._resource, self._controller, key)
 
     def waiting(self) -> Iterator[Request]:
-        """
-        Return the reconcile requests that this process has buffered. `opkit queue` shows the rest of the shared
-        queue.
-        """
+        """Return only the requests that this process has buffered. `opkit queue` shows the rest."""
         return iter([*self._again.values(), *self._prefetched()])
 
     def clear(self) -> None:
-        """
-        Hand the prefetched entries back to the shared queue, and requeue the active reconciles, because leadership is
-        lost.
-        """
+        """Hand back the prefetched entries and the active reconciles, because leadership is lost."""
         self._release_prefetched(*self._buffers)
         for key, hold in self._running.items():
             request = shift_times(hold.entry, self._clock.now()).request

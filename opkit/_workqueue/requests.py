@@ -14,10 +14,7 @@ Such an event can start an immediate run only once per retry backoff, whereas a 
 """
 
 RESYNC_ONLY = frozenset({Trigger.RESYNC})
-"""
-The trigger set of a periodic resync. Nearly every object has a resync queued, so all share this instance to save
-memory.
-"""
+"""The triggers of a resync. Nearly every object has one queued, so all share this set to save memory."""
 
 # Seconds until a further edit, or change of a secondary object, interrupts a backoff. It may be the fix, such as a
 # corrected Secret, but also an effect of the failed run.
@@ -181,9 +178,7 @@ def _merge_priorities(waiting: Request, arriving: Request, before: float) -> Non
 
 
 def _resets_backoff(one: Request, other: Request) -> bool:
-    """
-    Return whether one reconcile request is for a new generation or a deletion, and so resets the other's retry backoff.
-    """
+    """Return whether either request is for a new generation or a deletion, which ends the other's backoff."""
     return _supersedes_failure(one, other) or _supersedes_failure(other, one)
 
 

@@ -166,9 +166,7 @@ class CreatedObjects:
         return "\n".join(lines)
 
     def hint(self, arguments: Sequence[str], kubeconfig: Path | None) -> str:
-        """
-        Return a tip with two shell commands: `opkit run` without `--until-idle`, and `kubectl get` for its objects.
-        """
+        """Return a tip on how to keep the operator running, and how to see its objects with kubectl."""
         command = [*_program(), "run", *_without_idle_options(arguments, add_kubeconfig=kubeconfig is None)]
         served = self._store.resources()
         handled = [*(one.resource for one in self._plan.resources), *(one.resource for one in self._plan.kopf_handlers)]

@@ -265,9 +265,7 @@ class Reloader:
             yield from folder.glob("*.py")
 
     async def _wait_for_restart(self, watched: FileWatcher) -> None:
-        """
-        Wait for a file change that needs a restart of the operator. Changed manifests are applied without a restart.
-        """
+        """Wait for a file change that needs a restart. Meanwhile, apply changed manifests."""
         while True:
             changed = await self._wait_for_change(watched)
             self._log(f"Changed: {', '.join(sorted({short_path(str(path)) for path in changed}))}")
@@ -277,9 +275,7 @@ class Reloader:
             await self._activate(self._report)
 
     async def _wait_for_change(self, watched: FileWatcher) -> list[Path]:
-        """
-        Wait for a file change, and return the changed files. If the operator exits first, log that and keep waiting.
-        """
+        """Return the next changed files. If the operator exits first, log that and keep waiting."""
         if self._current is not None:
             status, changed = await _first_completed(self._current.wait(), watched.change())
             if changed is not None:

@@ -103,9 +103,7 @@ class EndpointOptions:
         return next((one.address.port for one in self.requested if one.option == option), None)
 
     def listeners(self, provider: RouteProvider) -> list[Listener]:
-        """
-        Return the HTTP listeners that serve the enabled endpoints. Raises `UsageError` if their addresses conflict.
-        """
+        """Return the listeners of the enabled endpoints. Raises `UsageError` if their addresses conflict."""
         if not self.requested:
             return []
         with _as_usage_error():

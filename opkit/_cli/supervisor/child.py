@@ -113,9 +113,7 @@ class Child:
 
 
 async def _send_request(connection: socket.socket, method: str, path: str, token: str | None) -> ChildResponse:
-    """
-    Send one HTTP request over a connection, and close the connection. Raises `ValueError` for an invalid response.
-    """
+    """Send one HTTP request, and close the connection. Raises `ValueError` for an invalid response."""
     reader, writer = await asyncio.open_unix_connection(sock=connection)
     try:
         shown = f"Authorization: Bearer {token}\r\n" if token is not None else ""

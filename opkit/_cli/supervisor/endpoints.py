@@ -75,9 +75,7 @@ class MergedRoutes:
         return min(found, default=BUSY, key=lambda one: (one.status != 202, one.status != 503))
 
     def token_reviewer(self, url: str) -> TokenCheck:
-        """
-        Return a function that authenticates a bearer token with a TokenReview, sent by the first child that responds.
-        """
+        """Return a function that has the first child that responds send a TokenReview."""
         return token_review.ReviewCache(functools.partial(self._review, url))
 
     async def _review(self, url: str, token: str) -> Rejection | None:

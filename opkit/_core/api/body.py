@@ -108,9 +108,7 @@ def is_deleting(raw: Raw) -> bool:
 
 
 def map_at(parent: Raw, key: str) -> Raw:
-    """
-    Return the dict at `parent[key]`, or if it is absent or null, an empty dict that is stored there on first write.
-    """
+    """Return the dict at `parent[key]`, or else an empty dict that is stored there on first write."""
     found = parent.get(key)
     if found is None:
         return Placeholder.at(parent, key)

@@ -1,6 +1,4 @@
-"""
-Provide an empty dict for an absent field such as `status`, which adds the field to the object only when written to.
-"""
+"""Stand in for an absent field such as `status`, and add it to the object on the first write."""
 
 import weakref
 from typing import Any, Self

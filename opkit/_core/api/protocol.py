@@ -53,9 +53,7 @@ class Mark(enum.Enum):
     """The start of a list: all watched objects follow as `LISTED` events, in one or more batches."""
 
     END_LIST = "end-list"
-    """
-    The end of a complete list: cached objects that it did not contain were deleted. A partial list lacks this mark.
-    """
+    """The end of a complete list, whose missing objects were deleted. A partial list lacks this mark."""
 
 
 class EventType(enum.StrEnum):

@@ -97,9 +97,7 @@ class TrackedResource:
     """The `Resource` of the previously used API version, or `None` if the version has not changed."""
 
     def move(self, resource: Resource) -> None:
-        """
-        Replace the tracked resource with newly discovered data, and remember the old one if the API version changed.
-        """
+        """Follow newly discovered data, and remember the old resource if the API version changed."""
         if resource != self.current:
             self.before = self.current
         self.current = resource

@@ -40,8 +40,6 @@ _POLICY = (
 
 
 def route_group(source: StatusSource, authenticator: Authenticator) -> RouteGroup:
-    """Return the routes of the web UI and the status API."""
-
     async def page(request: aiohttp.web.Request) -> aiohttp.web.StreamResponse:
         nonce = secrets.token_urlsafe(16)
         headers = {**state.HEADERS, "Content-Security-Policy": _POLICY.format(nonce=nonce)}

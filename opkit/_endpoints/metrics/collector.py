@@ -37,9 +37,7 @@ class Collector(_Collector):
         yield from metrics_of(self._operator.in_loop(read, self._operator))
 
     def describe(self) -> Iterable[Metric]:
-        """
-        Return the metrics without samples. The Prometheus registry calls this on registration, to check their names.
-        """
+        """Return the metrics without samples, for the Prometheus registry to check their names."""
         return metrics_of({family: [] for family in ALL})
 
 

@@ -26,7 +26,6 @@ _TYPE = "text/plain; version=0.0.4; charset=utf-8"
 
 
 def route_group(operator: Operator) -> RouteGroup:
-    """Return the `/metrics` route of an operator."""
     return RouteGroup("metrics", (aiohttp.web.get("/metrics", MetricsHandler(operator).handle),))
 
 

@@ -109,10 +109,7 @@ def _labeled_counters(stats: ControllerCounters) -> Iterator[_Reading]:
 
 
 def _controller_gauges(operator: Operator, hosted: HostedSnapshot | None) -> Iterator[_Reading]:
-    """
-    Yield the controllers' gauges. Most are zero while a controller's resource is not watched, for example because its
-    CRD is missing.
-    """
+    """Yield the gauges. Most are zero while a resource is not watched, as when its CRD is missing."""
     served = {one.name: one for one in snapshots(operator)}
     for name in operator._internals.counters.controllers:
         one, queue = served.get(name), (name, name)
@@ -236,7 +233,6 @@ def _webhooks(operator: Operator) -> Iterator[_Reading]:
 
 
 def _election(operator: Operator) -> Iterator[_Reading]:
-    """Yield the leader election metrics, if leader election is enabled."""
     settings, stats = operator.settings, operator._internals.counters.lease
     if settings.leader_election.mode is not LeaderElectionMode.NONE or settings.queue.is_shared:
         yield "opkit_writes_fenced_total", (), stats.fenced

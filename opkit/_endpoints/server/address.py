@@ -18,7 +18,6 @@ _ADDRESS = r"(?:(?:\[(?P<six>[0-9A-Fa-f:.%\w]+)\]|(?P<host>[^\s:/\[\]]+))?:)?(?P
 
 
 def is_loopback(host: str) -> bool:
-    """Return whether a host is `localhost` or a loopback address."""
     if host.lower() == "localhost":
         return True
     try:

@@ -34,7 +34,6 @@ class LagMeter:
 
     @property
     def is_running(self) -> bool:
-        """Return whether the meter is running."""
         return self._clock is not None
 
     def lag(self) -> float:

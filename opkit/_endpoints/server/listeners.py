@@ -194,9 +194,7 @@ async def _log_failures(request: aiohttp.web.Request, handler: aiohttp.typedefs.
 async def serving(
     groups: Iterable[RouteGroup], shutdown_timeout: float = _SHUTDOWN_TIMEOUT
 ) -> AsyncIterator[aiohttp.web.AppRunner]:
-    """
-    Yield an aiohttp runner for the routes, with their background tasks running. The caller binds it to an address.
-    """
+    """Yield a runner with the routes' background tasks running. The caller binds it to an address."""
     groups = list(groups)
     is_private = any(group.has_private_bodies for group in groups)
     # Only webhooks read a request body, and they apply their own limit.

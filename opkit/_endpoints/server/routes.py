@@ -23,10 +23,7 @@ class RouteGroup:
     routes: tuple[_RouteDef, ...]
     """The aiohttp route definitions. GET routes also serve HEAD."""
     lifespan: Callable[[], contextlib.AbstractAsyncContextManager[object]] = contextlib.nullcontext
-    """
-    A context manager for the routes' background tasks, entered before the first HTTP request and exited after the last
-    response.
-    """
+    """Runs the routes' background tasks, from before the first request until after the last response."""
     has_private_bodies: bool = False
     """Whether requests have bodies, which must not be logged. Such routes limit their size and log failures."""
 

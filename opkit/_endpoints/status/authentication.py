@@ -73,10 +73,7 @@ Rejection = tuple[int, str]
 """The HTTP status and the one-line reason with which a request is rejected."""
 
 TokenCheck = Callable[[str, float], Awaitable[Rejection | None]]
-"""
-A function that checks a bearer token at the given monotonic time. It returns an HTTP rejection, or `None` if the token
-is valid.
-"""
+"""Check a bearer token at a monotonic time, and return an HTTP rejection or `None`."""
 
 INVALID_TOKEN: Rejection = 401, "invalid token"
 _NO_TOKEN: Rejection = 401, "a bearer token is needed"

@@ -27,19 +27,14 @@ class Line(NamedTuple):
 
     at: str
     tone: str
-    """
-    The kind of line, which selects its style: `event`, `ignored`, `request`, `write`, `next`, `warning`, or the outcome
-    of a reconcile.
-    """
+    """The line's style: `event`, `ignored`, `request`, `write`, `next`, `warning`, or a reconcile's outcome."""
     text: str
     until: str | None = None
     """The time of the next reconcile, to print after `text`. Only `next` lines have one."""
 
 
 def describe_decisions(decisions: Iterable[Decision]) -> list[Line]:
-    """
-    Return the lines that `opkit explain` prints for an object's recent events, reconciles and writes, oldest first.
-    """
+    """Return the lines that `opkit explain` prints for an object's history, oldest first."""
     history = _CollapsedHistory()
     for decision in _relevant(decisions):
         history.add(decision)
@@ -67,9 +62,7 @@ class _CollapsedHistory:
         self._last: dict[Hashable, tuple[Hashable, Decision | None]] = {}
 
     def add(self, entry: Decision) -> None:
-        """
-        Append an entry to the object's history. If it repeats an earlier entry, count it instead of listing it again.
-        """
+        """Append an entry, or count it if it repeats an earlier one."""
         if entry["what"] in ("next", "run", "dropped") or entry.get("type") == "DELETED":
             self._drop(self._plans.pop(entry["controller"], None))
         if entry["what"] == "next":
@@ -168,9 +161,7 @@ def _repeat_key(entry: Decision) -> Hashable:
 
 
 def _prefixes(decisions: Iterable[Decision]) -> dict[str, str]:
-    """
-    Return the "name: " prefix for each controller's lines of `opkit explain`, or "" if there is only one controller.
-    """
+    """Return the "name: " prefix of each controller's lines, or "" if there is only one controller."""
     found = {entry["controller"] for entry in decisions if "controller" in entry}
     return {name: f"{name}: " if len(found) > 1 else "" for name in found}
 

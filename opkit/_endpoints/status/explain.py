@@ -149,9 +149,7 @@ def _other_owner(operator: Operator, served: ServedResource, raw: Raw | None) ->
 
 
 def _with_display_name(decision: dict[str, Any], served: ServedResource) -> dict[str, Any]:
-    """
-    Return an entry of an object's history with the controller renamed to the name that metrics and `opkit check` use.
-    """
+    """Give an entry's controller the name that the metrics and `opkit check` use."""
     names = {one.name: one.stats.name for one in served.controllers}
     return {key: names.get(value, value) if key == "controller" else value for key, value in decision.items()}
 

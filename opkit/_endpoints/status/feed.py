@@ -99,9 +99,7 @@ class EventStreams:
 async def _send(
     response: aiohttp.web.StreamResponse, events: AsyncIterator[_Event | None], closing: asyncio.Event
 ) -> None:
-    """
-    Check for a new server-sent event once per second and write it to the client, until the HTTP server shuts down.
-    """
+    """Write any new server-sent event once a second, until the server shuts down."""
     now, last = asyncio.get_running_loop().time, 0.0
     async for event in events:
         if event is not None or now() - last >= _HEARTBEAT:
@@ -115,9 +113,7 @@ async def _send(
 
 
 def new_entries(before: list[Any], now: list[Any]) -> list[Any]:
-    """
-    Return the entries of the log `now` that are new since its earlier copy `before`. Any entry may have been dropped.
-    """
+    """Return the entries that a log has gained since its earlier copy. Any entry may have been dropped."""
     known, new = collections.Counter((one["at"], one["what"]) for one in before), []
     for one in now:
         known[key := (one["at"], one["what"])] -= 1

@@ -40,7 +40,6 @@ class HostedSnapshot:
         return [now - min(times) for times in starts if times]
 
     def uids(self, state: ObjectState | None) -> list[str]:
-        """Return the UIDs of the objects in a state."""
         match state:
             case None:
                 return list(self.objects)

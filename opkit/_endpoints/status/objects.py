@@ -27,9 +27,7 @@ MAX_PAGE_SIZE = 1000
 """The maximum number of objects in one page of results."""
 
 NUMBER = re.compile(r"[0-9]{1,10}")
-"""
-The pattern for numeric query parameters. It allows only ten digits, because `int` raises an error for very long ones.
-"""
+"""A numeric query parameter. It has at most ten digits, because `int` raises an error for very long ones."""
 
 # The number of objects examined before yielding to the event loop.
 _SLICE = 500
@@ -50,9 +48,7 @@ class Query:
     after: str = ""
     """The paging cursor: the `next` value from the response with the previous page."""
     error_id: str = ""
-    """
-    The hash of an error message, from `/api/v1/failures`. If set, only objects that fail with that error are listed.
-    """
+    """Selects the objects that fail with this error. It is a hash from `/api/v1/failures`."""
     is_ours: bool = False
     """Whether to list only the objects assigned to this replica."""
 
@@ -77,7 +73,6 @@ class Query:
         )
 
     def as_text(self) -> str:
-        """Encode this query as a query string."""
         given = {
             "controller": self.controller,
             "state": self.state,
@@ -91,9 +86,7 @@ class Query:
 
     @property
     def cursor(self) -> tuple[str, int, str]:
-        """
-        Decode the paging cursor into the controller name, list index and UID of the last object on the previous page.
-        """
+        """Return the controller, list index and UID of the last object on the previous page."""
         controller, *rest = self.after.rsplit(" ", 2)
         return (controller, int(rest[0]), rest[1]) if len(rest) == 2 and NUMBER.fullmatch(rest[0]) else ("", -1, "")
 

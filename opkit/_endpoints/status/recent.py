@@ -1,6 +1,4 @@
-"""
-Compute each controller's reconcile rates and durations over the last five minutes, from snapshots of its counters.
-"""
+"""Compute each controller's rates and durations of the last five minutes, from snapshots of its counters."""
 
 import asyncio
 import collections
@@ -32,10 +30,7 @@ class _Snapshot:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class RecentRates:
-    """
-    Store a controller's recent reconcile rates and duration percentiles. Those are in seconds, or `None` if nothing
-    ran.
-    """
+    """Store a controller's recent rates, and percentiles in seconds, which are `None` if nothing ran."""
 
     runs_per_minute: float
     failures_per_minute: float
@@ -53,9 +48,7 @@ class RecentCounters:
         self.started_at: float | None = None
         """The monotonic time of the first counter snapshot, which counts as the operator's start time."""
         self.running = SharedTask(self._run, "counter snapshots")
-        """
-        A context manager that takes periodic counter snapshots and measures the event loop's lag during its block.
-        """
+        """A context manager that takes snapshots of the counters, and measures the event loop's lag."""
         kept = int(WINDOW / INTERVAL) + 1
         self._snapshots: dict[str, collections.deque[_Snapshot]] = collections.defaultdict(
             lambda: collections.deque(maxlen=kept)
@@ -68,7 +61,6 @@ class RecentCounters:
                 await asyncio.sleep(INTERVAL)
 
     def take_snapshot(self, now: float) -> None:
-        """Take a snapshot of every controller's reconcile counters."""
         if self.started_at is None:
             self.started_at = now
         for name, counters in self._counters.controllers.items():

@@ -102,10 +102,7 @@ def _clean_up(folder: Path) -> None:
 
 
 def pid_of(path: Path) -> int:
-    """
-    Return the PID in a socket's file name. It is valid only in the PID namespace of the process that created the
-    socket.
-    """
+    """Return the PID in a socket's name, which is valid only in its creator's PID namespace."""
     return int(path.name.partition("-")[0])
 
 

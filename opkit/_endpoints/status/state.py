@@ -28,9 +28,7 @@ class StatusSource(Protocol):
 
     @property
     def running(self) -> Callable[[], contextlib.AbstractAsyncContextManager[object]]:
-        """
-        Return a context manager that periodically samples the reconcile counters during its block, for recent rates.
-        """
+        """Return a context manager that samples the counters for the recent rates."""
 
     async def overview(self) -> dict[str, Any]:
         """Return a summary of the controllers, watches and `@opkit.poll` handlers."""
@@ -73,9 +71,7 @@ class OperatorStatus:
         self._recent = recent or RecentCounters(operator._internals.counters)
         self.running = self._recent.running
         self.overview = _CachedResponse(self._overview)
-        """
-        An async function that returns a briefly cached summary of the controllers, watches and `@opkit.poll` handlers.
-        """
+        """Returns a briefly cached summary of the controllers, watches and polls."""
         self.failures = _CachedResponse(self._failures)
         """An async function that returns a briefly cached list of the failing objects, grouped by error message."""
 

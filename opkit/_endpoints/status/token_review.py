@@ -51,10 +51,7 @@ _UNCONNECTED: Rejection = 500, "the operator is not connected to the API server 
 _REVIEW_FAILED: Rejection = 500, "cannot review the token with the API server; see the operator's log"
 
 Review = Callable[[str], Awaitable[Rejection | None]]
-"""
-A function that checks a bearer token with the API server. It returns an HTTP rejection, or `None` if the token is
-valid.
-"""
+"""Check a bearer token with the API server, and return an HTTP rejection or `None`."""
 
 
 class Reviewer:
@@ -89,10 +86,7 @@ class Reviewer:
         return _REVIEW_FAILED
 
     def _log_failure(self, reason: str) -> None:
-        """
-        Log why a token could not be checked. A repeated reason is not logged again, so that clients cannot flood the
-        log.
-        """
+        """Log why a token could not be checked, but no repeated reason, so that clients can't flood the log."""
         if reason != self._last_error:
             logger.warning("Cannot review a %s token with the API server: %s", self._endpoint, reason)
         self._last_error = reason
@@ -146,10 +140,7 @@ class ReviewCache:
 
 
 def internal_route_group(operator: Operator) -> RouteGroup:
-    """
-    Return the unauthenticated internal route at which, with `--processes`, the parent process has this child check
-    tokens.
-    """
+    """Return the unauthenticated route at which the parent of `--processes` has this child check tokens."""
     reviewers = {url: Reviewer(operator, url) for url in _ENDPOINTS}
 
     async def answer(request: aiohttp.web.Request) -> aiohttp.web.Response:

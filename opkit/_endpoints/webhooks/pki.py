@@ -87,7 +87,6 @@ class Chain:
         return _encode(b"".join(one.public_bytes(_PEM) for one in self.authorities))
 
     def as_data(self) -> dict[str, str]:
-        """Return the `data` of the Secret."""
         return {
             "ca.crt": self.bundle,
             "ca.key": _encode(self.ca.key_pem()),
@@ -130,7 +129,6 @@ def _load_pair(data: Mapping[str, str], name: str) -> KeyPair:
 
 
 def new_ca(now: datetime.datetime) -> KeyPair:
-    """Generate a self-signed CA."""
     key = ec.generate_private_key(ec.SECP256R1())
     # A unique name, because some clients try only the first CA with a matching name.
     name = _name(f"opkit webhook CA {secrets.token_hex(8)}")

@@ -46,7 +46,6 @@ class _Rejected(Exception):
 
 
 def route_group(operator: Operator) -> RouteGroup:
-    """Return the routes of an operator that has webhooks."""
     assert operator._internals.webhooks is not None
     paths = operator._internals.webhooks.webhooks
     routes = tuple(aiohttp.web.route("*", path, _Route(operator, path).handle) for path in paths)

@@ -19,9 +19,7 @@ _URL = re.compile(r"""(https?|git\+(https?|ssh|file))://[^\s"'\\]+""")
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class OpkitSource:
-    """
-    Describe where an image gets opkit: a URL, a wheel file or, with neither, a wheel built from the running opkit.
-    """
+    """Describe where an image gets opkit: a URL, a wheel file, or else a wheel of the running opkit."""
 
     url: str | None = None
     file: Path | None = None

@@ -142,9 +142,7 @@ def wildcard_notes(plan: Plan) -> Iterator[str]:
 
 
 def scope_warnings(kinds: Kinds, installation: Installation) -> Iterator[str]:
-    """
-    Yield a warning for each unknown resource that got a Role, not a ClusterRole, on the guess that it is namespaced.
-    """
+    """Yield a warning for each unknown resource that got a Role on the guess that it is namespaced."""
     for kind in kinds.assumed if None not in installation.role_scopes else ():
         yield (
             f"{kind} is assumed to be namespaced; if it is cluster-scoped, pass its CRD with --crds, or save it "

@@ -23,9 +23,7 @@ def bound_names(function: Any) -> frozenset[str]:
 
 
 def protect_bound(function: Callable[..., Any]) -> Callable[..., Any]:
-    """
-    Wrap a login handler that kopf calls, so that kopf's arguments do not override those bound by `functools.partial`.
-    """
+    """Wrap a login handler, so that kopf's arguments don't override those of a `functools.partial`."""
     function = _with_call_method(function)
     bound = bound_names(function)
     if not bound:

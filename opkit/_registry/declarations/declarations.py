@@ -179,9 +179,7 @@ class Problems:
     def attempt[**P, T](
         self, place: SourceLocation, check: Callable[P, T], *args: P.args, **kwargs: P.kwargs
     ) -> T | None:
-        """
-        Return the result of `check`. If it raises `TypeError` or `ValueError`, record a problem and return `None`.
-        """
+        """Return the result of `check`, or record its `TypeError` or `ValueError` as a problem."""
         try:
             return check(*args, **kwargs)
         except (TypeError, ValueError) as error:

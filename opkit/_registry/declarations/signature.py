@@ -247,9 +247,7 @@ def _kubernetes_argument(parameter: str, model: type, takes_none: bool, role: Ha
 
 
 def link_to_object_class(found: Iterable[TypedArgument]) -> tuple[TypedArgument, ...]:
-    """
-    Link a handler's typed `spec` and `status` parameters to its `opkit.Object` parameter, so that they share values.
-    """
+    """Let typed `spec` and `status` parameters share their values with an `opkit.Object` parameter."""
     found = tuple(found)
     wholes = [one.cls for one in found if not one.part and one.cls is not None]
     return tuple(

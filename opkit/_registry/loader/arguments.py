@@ -49,9 +49,7 @@ def loaded_files() -> list[str]:
 
 
 def forget_last() -> None:
-    """
-    Undo the last call of `load`: remove the handler modules from `sys.modules` and their directories from `sys.path`.
-    """
+    """Undo the last `load`, in `sys.modules` and in `sys.path`."""
     global _last
     if _last is not None:
         _last.drop()

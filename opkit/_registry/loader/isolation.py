@@ -39,9 +39,7 @@ class Load:
 
     @contextlib.contextmanager
     def alone(self) -> Iterator[None]:
-        """
-        Hide all other sets of handler modules within a `with` block, and add the modules that it imports to this set.
-        """
+        """Hide all other sets of handler modules in a `with` block, and add its imports to this set."""
         others = list(_active)
         _activate([self])
         before = sys.modules.copy()

@@ -380,9 +380,7 @@ class _Compiler:
         group.take(declaration, self._named.get(id(declaration), _UNREADABLE))
 
     def _group(self, resource: ResourceSelector, declaration: Declaration) -> ResourceGroup | None:
-        """
-        Return the `ResourceGroup` that collects a resource's handlers, or record a problem if none or several match.
-        """
+        """Return the group of a resource's handlers, or record a problem if none or several match."""
         found = [group for group in self._groups if group.resource.may_equal(resource)]
         if len(found) == 1:
             return found[0]
@@ -395,9 +393,7 @@ class _Compiler:
         return None
 
     def _primary(self, declaration: Declaration) -> ResourceSelector | None:
-        """
-        Return the primary resource of a handler or filter: the one in its `of=` option, or else the one that it names.
-        """
+        """Return the resource in a declaration's `of=`, or else the one that it names."""
         if isinstance(declaration, (SecondaryDeclaration, ReferenceDeclaration, PollDeclaration)):
             return self.problems.attempt(declaration.place, options.resource, declaration.of, "of")
         return self._named.get(id(declaration))

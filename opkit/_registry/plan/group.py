@@ -64,9 +64,7 @@ class ResourceGroup:
         self.polls: list[PollDeclaration] = []
 
     def take(self, declaration: Declaration, resource: ResourceSelector) -> None:
-        """
-        Add a handler or filter. `resource` is the one in its decorator, which may be a secondary resource.
-        """
+        """Add a handler or filter. `resource` is the one in its decorator, which may be secondary."""
         match declaration:
             case ReconcileDeclaration():
                 self.reconciles.append(declaration)

@@ -77,9 +77,7 @@ def selector(value: Any, what: str, parse: Callable[[Any], object]) -> str | Non
 
 
 def resource(value: Any, what: str) -> ResourceSelector:
-    """
-    Parse a decorator option that names a resource: a string, a tuple of name parts, or an `opkit.Object` subclass.
-    """
+    """Parse an option that names a resource: a string, a tuple, or an `opkit.Object` subclass."""
     if not isinstance(value, (str, tuple, list, type, Watch)):
         raise TypeError(f'{what} must be a resource, as in "webapps" or ("webapps.v1.example.com"), not {value!r}')
     try:

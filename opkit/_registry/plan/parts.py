@@ -164,9 +164,7 @@ class ControllerPlan:
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
 class Secondary:
-    """
-    Describe a watched secondary resource, and the function that maps its objects to the primary objects to reconcile.
-    """
+    """Describe a secondary resource, and the function that maps its objects to primary objects."""
 
     resource: ResourceSelector
     of: ResourceSelector

@@ -8,9 +8,7 @@ from opkit.errors import Problem
 
 
 def find_problems(resources: Iterable[ResourcePlan], settings: Settings) -> Iterator[Problem]:
-    """
-    Yield the handlers' conflicts with the queue settings. Startup handlers can change those, so this runs again later.
-    """
+    """Yield the handlers' conflicts with the queue settings, which startup handlers may still change."""
     resources = list(resources)
     if settings.queue.is_shared:
         yield from _version_problems(resources)
@@ -75,9 +73,7 @@ def _interval_problems(resources: Sequence[ResourcePlan]) -> Iterator[Problem]:
 
 
 def _version_problems(resources: Sequence[ResourcePlan]) -> Iterator[Problem]:
-    """
-    Reject controllers of the same name for two API versions of a kind, because their shared-queue keys would collide.
-    """
+    """Reject one controller name for two versions of a kind, whose keys in a shared queue would collide."""
     seen: dict[tuple[str, str | None, str], ResourcePlan] = {}
     for resource in resources:
         for controller in resource.controllers:

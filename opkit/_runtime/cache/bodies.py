@@ -101,7 +101,6 @@ class Bodies:
         return raw
 
     def add(self, uid: str, raw: Raw) -> None:
-        """Store the body of an object."""
         with self._budget.lock:
             self._release(uid)
             self._hold(uid, raw, (estimate_size(raw), b""))

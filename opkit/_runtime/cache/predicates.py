@@ -57,9 +57,7 @@ _BY_ECHO = PredicateResult(False, "write-echo")
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class _UnreconciledChanges:
-    """
-    Track an object with changes that were never reconciled, because a filter rejected them or the queue dropped them.
-    """
+    """Track an object whose changes a filter has rejected, or the queue has dropped."""
 
     accepted: Raw | None
     """The last body of the object that passed the event filters, or `None` if none has."""
@@ -205,9 +203,6 @@ class PredicateChain:
         self._conditional = tuple(finalizer for finalizer in finalizers if finalizer.when is not None)
         self._inherited = inherited
         self.unreconciled: dict[str, _UnreconciledChanges] = {}
-        """
-        By UID: the objects with changes that were filtered out or dropped by the work queue, and so never reconciled.
-        """
 
     def evaluate(self, change: Change, *, is_required: bool = False) -> PredicateResult:
         """
@@ -270,10 +265,7 @@ class PredicateChain:
         return self._evaluator.run((filters.generic, (new,)), (update, (new, old)))
 
     def _awaits_our_finalizers(self, raw: Raw) -> bool:
-        """
-        Return whether an object's deletion waits for one of this operator's finalizers. The user's filters can't block
-        that.
-        """
+        """Return whether a deletion waits for our finalizers, which the user's filters can't block."""
         return is_deleting(raw) and (not self._ours.isdisjoint(finalizers(raw)) or bool(self._inherited(raw)))
 
     def _required_finalizers(self, new: Raw, old: Raw) -> tuple[str, ...]:
@@ -290,10 +282,7 @@ class PredicateChain:
         self.unreconciled.pop(uid, None)
 
     def dropped(self, change: Change) -> None:
-        """
-        Remember a change that passed the filters but that the work queue dropped, so that it can be evaluated again
-        later.
-        """
+        """Remember an accepted change that the queue has dropped, to evaluate it again later."""
         unreconciled = self.unreconciled.get(change.uid)
         self.unreconciled[change.uid] = _UnreconciledChanges(
             unreconciled.accepted if unreconciled is not None else change.old, dropped=True

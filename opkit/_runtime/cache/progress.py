@@ -23,9 +23,7 @@ _Name = tuple[str | None, str]
 
 
 def version_number(raw: Any) -> int | None:
-    """
-    Return an object's resource version as an integer, or `None` if it is not one, as with some aggregated API servers.
-    """
+    """Return the resource version as an integer, which it need not be on an aggregated API server."""
     try:
         return int(raw["metadata"]["resourceVersion"])
     except TypeError, KeyError, ValueError:
@@ -39,21 +37,14 @@ class ProgressListener(Protocol):
         """Receive notice that the cache of a namespace, or of the whole cluster, has synced or was denied."""
 
     def on_advanced(self, scope: Scope) -> None:
-        """
-        Receive notice that new watch events were applied to the cache of a namespace (`None` for the whole cluster).
-        """
+        """Receive notice that new events were applied to the cache."""
 
     def on_reset(self, scope: Scope) -> None:
-        """
-        Discard all data about a namespace (`None` for all), because its watch has stopped or etcd was restored from a
-        backup.
-        """
+        """Discard all data about a scope, because its watch has stopped or etcd was restored."""
 
 
 class WatchProgress:
-    """
-    Record which namespaces of a resource have a synced cache, and the resource version that each watch has reached.
-    """
+    """Record which namespaces of a resource are synced, and the version that each watch has reached."""
 
     def __init__(self) -> None:
         self.scopes: frozenset[Scope] = frozenset()
@@ -74,10 +65,7 @@ class WatchProgress:
         """The functions to call after a watch has listed, failed or recovered."""
 
     def scope_of(self, namespace: str | None) -> Scope:
-        """
-        Return the key of the watch that covers a namespace: `None` if there is a cluster-wide watch, or else the
-        namespace.
-        """
+        """Return the scope of the watch that covers a namespace."""
         return None if None in self.scopes else namespace
 
     def is_missing(self, unwatched: str) -> bool:
@@ -90,9 +78,7 @@ class WatchProgress:
         return check is not None and check()
 
     def set_scopes(self, scopes: frozenset[Scope]) -> None:
-        """
-        Set the watched namespaces (`None` for the whole cluster), and forget the progress of those no longer watched.
-        """
+        """Set the watched scopes, and forget the progress of the others."""
         removed, self.scopes = self.scopes - scopes, scopes
         self.unsynced = set(scopes - self.synced)
         for scope in removed:

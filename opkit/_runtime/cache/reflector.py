@@ -211,10 +211,7 @@ class Reflector:
                 await self._end(self._clock.now() - started, has_events)
 
     async def _connect(self) -> bool:
-        """
-        List the objects if there is no resource version to resume from, then watch. Return whether any watch event
-        arrived.
-        """
+        """Watch, after a list if there is no version to resume from. Return whether any event arrived."""
         since, has_events = self._version, False
         self._is_list_incomplete = since is None
         if since is None:
@@ -243,10 +240,7 @@ class Reflector:
         return self.scope
 
     def _forward_batch(self, batch: Batch) -> bool:
-        """
-        Forward a batch of events to the cache, and record its resource version. Return whether it is from the watch,
-        not a list.
-        """
+        """Forward a batch, and record its version. Return whether it is from the watch, and not a list."""
         self._sink(batch)
         if isinstance(batch, Mark):
             self._just_listed = batch is Mark.END_LIST
@@ -358,8 +352,5 @@ class Reflector:
 
 
 def _is_version_too_new(error: ApiError) -> bool:
-    """
-    Return whether the server rejected a resource version as too new, as after an etcd restore. Only a relist helps
-    then.
-    """
+    """Return whether the server lacks a version, as after a restore of etcd. Only a new list helps."""
     return "too large resource version" in error.message.lower()

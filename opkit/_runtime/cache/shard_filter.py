@@ -31,17 +31,12 @@ class ShardFilter:
         """The primary kinds whose shards this resource is cached for. `wanted` holds those shards."""
         self.has_primaries = False
         self.has_owners = False
-        """
-        Whether a controller watches this resource through `owns=`, so that objects are cached by the shards of their
-        owners.
-        """
+        """Whether the resource is in an `owns=`, so that objects are cached by the shards of their owners."""
         self.is_whole = False
         """Whether this replica must cache all objects of the resource, regardless of their shard."""
 
     def should_cache(self, raw: Raw) -> bool:
-        """
-        Return whether this replica should cache an object. Malformed objects are kept, so that the cache logs them.
-        """
+        """Return whether to cache an object. A malformed one is kept, so that the cache logs it."""
         if self.is_whole:
             return True
         try:

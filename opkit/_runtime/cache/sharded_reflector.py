@@ -39,10 +39,7 @@ class ShardedReflector(Reflector):
         evict: Callable[[Sequence[str]], None],
         **options: Any,
     ) -> None:
-        """
-        Create the reflector. `evict` removes objects of other shards from the cache, after `sink` has got their last
-        event.
-        """
+        """Create the reflector. `evict` removes other shards' objects, after `sink` has got their last event."""
         super().__init__(scope, sink=self._filter_batch, **options)
         self.shard_filter = shard_filter
         self._store = store
@@ -56,16 +53,12 @@ class ShardedReflector(Reflector):
         """The shards whose objects could not be listed. Reconciles no longer wait for their cache to sync."""
         self._is_connected = self._is_listing = False
         self._is_selector_rejected = False
-        """
-        Whether the API server has rejected the `shardSelector` parameter, so that all objects are requested instead.
-        """
+        """Whether the API server has rejected `shardSelector`, so that all objects are requested."""
         self._sent: str | None = None
 
     @property
     def known(self) -> frozenset[int]:
-        """
-        Return the shards that reconciles need not wait for: those whose objects were listed, or could not be listed.
-        """
+        """Return the shards that reconciles need not wait for, because their list has ended or failed."""
         return (self._listed_shards or _NOTHING) | self._failed_shards
 
     @property
@@ -116,10 +109,7 @@ class ShardedReflector(Reflector):
         return has_events
 
     def _filter_batch(self, batch: Batch) -> None:
-        """
-        Forward only the watch events of objects in this replica's shards. Evict any other cached object after its
-        event.
-        """
+        """Forward the events of this replica's shards. Evict any other cached object after its event."""
         if isinstance(batch, Mark) or self.shard_filter.is_whole:
             self._pass(batch)
             return

@@ -34,27 +34,19 @@ class View:
         self.local_fields = local_fields
         self._needs_finalizing = needs_finalizing
         self.may_leave_unseen = (selector is not None and by_server) or fields
-        """
-        Whether the watch has a selector, so that a DELETED event may only mean that the object stopped matching it.
-        """
+        """Whether the watch has a selector, so that DELETED may only mean that an object has left it."""
         self.matches_all = selector is None and local_fields is None
         """Whether the view has no selector, so that every object matches."""
         self.shows_all = self.matches_all or by_server
-        """
-        Whether the cache's changes need no filtering here, because there is no selector or the watch applies it.
-        """
+        """Whether changes need no filtering here, because there is no selector or the watch applies it."""
 
     def selects(self, raw: Raw) -> bool:
-        """Return whether the selector matches an object."""
         if self.local_fields is not None and not self.local_fields.matches(raw):
             return False
         return self._selector is None or self._selector.matches(metadata(raw).get("labels"))
 
     def matches(self, raw: Raw) -> bool:
-        """
-        Return whether an object matches the selector, or is being deleted and still has this operator's
-        finalizers.
-        """
+        """Return whether an object matches the selector, or is terminating with our finalizers."""
         return self.selects(raw) or (is_deleting(raw) and self._needs_finalizing(raw))
 
     def of(self, change: Change) -> Change | None:

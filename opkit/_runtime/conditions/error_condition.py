@@ -120,7 +120,6 @@ def is_false(condition: Raw | None) -> bool:
 
 
 def is_error(condition: Raw | None) -> bool:
-    """Return whether a condition is an error that opkit wrote."""
     return condition is not None and is_false(condition) and condition.get("reason") in ERROR_REASONS
 
 

@@ -55,7 +55,6 @@ class FinishedRun:
         return shortened(self.report.validation_error or self.report.public_why, _LONGEST_ERROR)
 
     def of_other_controllers(self, errors: dict[ErrorTracker, str]) -> dict[str, str]:
-        """Return the errors of the other controllers, by name."""
         # A controller that no longer reconciles the object could never clear its error.
         return {
             tracker.name: text

@@ -88,7 +88,6 @@ class ManagedConditions:
 
     @property
     def has_failed(self) -> bool:
-        """Return whether the reconcile has failed so far."""
         return self._run.report.outcome is Outcome.FAILURE
 
     def allowed(self, changes: Conditions | None) -> Conditions | None:

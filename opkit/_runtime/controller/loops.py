@@ -115,7 +115,6 @@ class Loops:
             self._report(owner, count, cause, f"{self._name} is in a loop through {child}: {_ADVICE[cause]}", fields)
 
     def current(self) -> list[dict[str, str]]:
-        """Return the loops that go on."""
         since = self._now() - _PAUSE
         return [row for count, (uid, row) in self._listed.items() if count.last_write > since and uid in self._objects]
 

@@ -179,7 +179,6 @@ class DynamicKinds:
         return [watch.reader for watch in self.needed(primary) if watch.reader is not None]
 
     def newest(self, primary: Raw) -> Raw:
-        """Return the newest known body of an object."""
         return self._selector.store.get(identity(primary)) or primary
 
     async def change_record(
@@ -217,7 +216,6 @@ class DynamicKinds:
             function.release(uid)
 
     def forget(self, uid: str) -> None:
-        """Stop an object from waiting."""
         self.release(uid)
         for watch in self.watches.values():
             if watch.waiting:

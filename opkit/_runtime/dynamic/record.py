@@ -22,7 +22,6 @@ _MAX_NAME_LENGTH = 63 + 1 + 253
 
 
 def record_key(operator: str) -> str:
-    """Return the key of an operator's annotation."""
     return KINDS_PREFIX + dns_label(operator)
 
 

@@ -62,7 +62,6 @@ class UnwatchedReads:
         self._reads: dict[str, dict[ResourceSelector, list[Replay]]] = {}
 
     def add(self, uid: str, selector: ResourceSelector, replay: Replay) -> None:
-        """Record a read."""
         self._reads.setdefault(uid, {}).setdefault(selector, []).append(replay)
 
     def replay(self, uid: str, resource: Resource, readers: list[ObjectReader]) -> None:

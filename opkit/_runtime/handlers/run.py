@@ -49,9 +49,7 @@ class Calls:
         self._made: list[tuple[str, Coroutine[Any, Any, Any]]] = []
         self._many = _MANY
         self.may_await = False
-        """
-        Whether a synchronous handler has returned an awaitable, so that its `cluster` methods may return coroutines.
-        """
+        """Whether a synchronous handler has returned an awaitable, so that `cluster` may return coroutines."""
 
     def note[T](self, name: str, coroutine: Coroutine[Any, Any, T]) -> Coroutine[Any, Any, T]:
         """Record a call, and return its coroutine. A name without a dot is that of a `cluster` method."""
@@ -98,17 +96,12 @@ class Source:
     """The names of the arguments that the handler has received. The object under another name counts as `body`."""
 
     calls: Calls
-    """
-    The record of the handler's `cluster` calls, to detect a forgotten `await`. Set only if the handler takes `cluster`.
-    """
+    """Set only if the handler takes `cluster`."""
 
     __deepcopy__ = share_with_copies
 
     def __init__(self, what: str = "", **values: Any) -> None:
-        """
-        Store the handler arguments in `values`. `what` is the display name of the handler call while it runs in a
-        thread.
-        """
+        """Store arguments. `what` is the display name of the call while it runs in a thread."""
         self.what = what
         self.__dict__.update(values)
         self._given = tuple(values)
@@ -128,9 +121,7 @@ class Source:
 
 
 class ObjectSource(Source):
-    """
-    Provide the arguments, such as `body`, `spec` and `name`, of a function that is called for a Kubernetes object.
-    """
+    """Provide the arguments, such as `body` and `name`, of a function that is called for an object."""
 
     proposes_status = False
 
@@ -157,9 +148,7 @@ class ObjectSource(Source):
 
 
 def _body(source: ObjectSource) -> Body:
-    """
-    Build a handler's `body` argument. It shares its dicts with `spec`, `status` and `meta`, so edits show in both.
-    """
+    """Build `body`. It shares its dicts with `spec`, `status` and `meta`, so that edits show in both."""
     body = MetadataBody() if isinstance(source.raw, MetadataBody) else Body()
     for key, value in source.raw.items():
         body[key] = getattr(source, key) if key in _PARTS and value else clone(value)
@@ -275,9 +264,7 @@ class Run(ObjectSource):
     handler: Handler
     """The handler being called, set by the invoker."""
     requeue_after: float | None = None
-    """
-    The delay in seconds that the handler passed to `requeue()` for its own object, or `None` if it did not call that.
-    """
+    """The seconds that the handler has passed to `requeue()` for its own object."""
     collector_wait: CollectorWait | None = None
     """The wait for the garbage collector, if the handler is called for a terminating object."""
     retry: int
@@ -353,9 +340,6 @@ class Run(ObjectSource):
         return [part for part, names in _ARGUMENTS_OF_PARTS.items() if names.isdisjoint(self.received)]
 
     def log_fields(self) -> dict[str, Any]:
-        """
-        Return the structured log fields of this handler call: the object, the controller, the attempt and its log ID.
-        """
         return Subject(self.raw, self.resource, self.controller, self.number, self.attempt).log_fields()
 
     def stop(self) -> None:

@@ -59,7 +59,6 @@ class Query(NamedTuple):
     selectors: WatchOptions = EVERYTHING
 
     def covers(self, raw: Raw) -> bool:
-        """Return whether an object matches the query."""
         meta = metadata(raw)
         if self.namespace and meta.get("namespace") not in (None, self.namespace):
             return False
@@ -83,10 +82,7 @@ class Secondaries:
         dynamic: DynamicKinds | None,
         runtime: Runtime,
     ) -> None:
-        """
-        Set up `secondary()` for one controller, and add this instance to `group`, the list for all controllers of the
-        resource.
-        """
+        """Add the new instance to `group`, which has those of all controllers of the resource."""
         self._plan = plan
         self._store = store
         self._scheduler = scheduler
@@ -111,15 +107,9 @@ class Secondaries:
         self.owned_caches: dict[tuple[str, str], list[OwnedCache]] = {}
         """By group and plural: the caches that can show that an apply would change nothing."""
         self._unserved: dict[ResourceSelector, str | None] = {}
-        """
-        The declared secondary resources that have no watch, each with the reason; `None` if the server has no such
-        resource.
-        """
+        """Why each declared resource has no watch; `None` if the server has no such resource."""
         self._unrefreshed: dict[str, dict[ObjectReader, str]] = {}
-        """
-        By the UID of each object being reconciled: the secondary resources that may be stale for it, each with the
-        reason.
-        """
+        """By the UID of each object being reconciled: the readers that may be stale for it, and why."""
         self._omissions: dict[str, tuple[ObjectReader, NotSynced]] = {}
         """By the UID of each object being handled: why a result of `secondary()` may have been incomplete."""
         self._has_warned_of_omission = False
@@ -386,9 +376,7 @@ class Secondaries:
         self._scheduler.wait_for_sync(uid, error._awaited if isinstance(error, NotSynced) else None)
 
     def _visible_to(self, handler: Handler | None) -> list[Secondaries]:
-        """
-        Return the controllers whose secondary resources a handler can read: its own, or all of them for a finalizer.
-        """
+        """Return the controllers whose secondary resources a handler reads: its own, or for a finalizer all."""
         return self._group if handler in self._finalizers else [self]
 
     def _read_and_note(

@@ -48,7 +48,6 @@ def call_in(frames: Sequence[FrameType]) -> tuple[Handler | None, Run | None]:
 
 
 def is_opkit_code(frame: FrameType) -> bool:
-    """Return whether a frame belongs to opkit."""
     return frame.f_code.co_filename.startswith(_OURS)
 
 

@@ -77,7 +77,6 @@ class Calls:
         return list(self._running.copy().values())
 
     def cancel_background_tasks(self) -> None:
-        """Cancel the tasks that have outlived their calls of object handlers."""
         self.object_tasks.interrupt(spared=self._running)
 
     def wrap(self, handler: KopfHandler) -> Wrapper:

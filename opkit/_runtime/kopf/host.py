@@ -308,7 +308,6 @@ class KopfHost:
         return self._reactor.objects if self._reactor is not None and self._leader_state.is_held else None
 
     def resources(self) -> list[Resource]:
-        """Return the resources that kopf watches."""
         return [own_resource(one) for one in (self._reactor.engine.resources if self._reactor else None) or ()]
 
     def serves(self, resource: Resource) -> bool:

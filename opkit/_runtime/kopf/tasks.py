@@ -40,7 +40,6 @@ class Tasks:
             task.cancel()
 
     async def wait(self, within: float) -> None:
-        """Wait up to `within` seconds for the tasks to end."""
         if tasks := self.unfinished():
             await asyncio.wait(tasks, timeout=within)
 

@@ -21,9 +21,7 @@ _CacheKey = tuple[ResourceKey, str | None]
 
 
 class CacheSync:
-    """
-    Delay the first reconciles of each primary resource and namespace until the caches of its secondary resources sync.
-    """
+    """Delay the first reconciles in each namespace until the caches of the secondary resources have synced."""
 
     def __init__(self, runtime: Runtime) -> None:
         self._runtime = runtime
@@ -38,17 +36,11 @@ class CacheSync:
         self._namespaces: frozenset[str | None] = frozenset()
 
     def add_source(self, primary: ResourceKey, source: ResourceKey) -> None:
-        """
-        Make the first reconciles of a primary resource wait until the cache of the secondary resource `source` is
-        synced.
-        """
+        """Make the first reconciles of a primary resource wait for the cache of `source`."""
         self._sources.setdefault(primary, set()).add(source)
 
     def expect(self, resource_key: ResourceKey, scope: WatchScope) -> None:
-        """
-        Record that reconciles must wait, up to a timeout, for a new watch's initial list, unless its objects are
-        already cached.
-        """
+        """Make reconciles wait for a new watch's list, up to a timeout, unless its objects are cached."""
         if (resource_key, scope.namespace) not in self._settled:
             self._start_timer(resource_key, scope)
 

@@ -64,10 +64,7 @@ class CachedShards:
         self._known.put(stream, (stream.shard_filter, stream.known))
 
     def _configure_filter(self, served: ServedResource, shard_filter: ShardFilter) -> None:
-        """
-        Compute which shards of a resource to cache: its own shards if it is primary, and its owners' shards if it is
-        secondary.
-        """
+        """Choose the shards to cache: a primary resource's own, and those of a secondary resource's owners."""
         dependents = [one for informer in served.caches.informers.values() for one in informer.dependents]
         # `None` stands for any relation but an owner reference.
         owners = {None if one.crosses_namespaces else one.owner for one in dependents}

@@ -22,9 +22,7 @@ def resource_key_of(selector: ResourceSelector, resource: Resource) -> ResourceK
 
 
 def refers_to(selector: ResourceSelector, resource_key: ResourceKey, resource: Resource) -> bool:
-    """
-    Return whether a decorator's resource selector refers to `resource`, with the group, plural and version given.
-    """
+    """Return whether a decorator's selector names a resource, by its group, plural and version."""
     return resource_key_of(selector, resource) == resource_key and selector.matches_kind(resource)
 
 

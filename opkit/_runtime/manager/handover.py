@@ -35,10 +35,7 @@ Its second argument is the shards that moved away but still have active reconcil
 
 
 class ShardHandover:
-    """
-    Release and take over shards of objects when they are reassigned between replicas. Use only in the event loop's
-    thread.
-    """
+    """Release and take over the shards that are reassigned. Use it only in the event loop's thread."""
 
     def __init__(
         self,
@@ -49,9 +46,7 @@ class ShardHandover:
         stats: LeaseCounters,
         cached_shards: CachedShards | None = None,
     ) -> None:
-        """
-        Set up this replica's shard handovers. Without `cached_shards`, the replica caches the objects of all shards.
-        """
+        """Without `cached_shards`, the replica caches the objects of all shards."""
         self.shares = shares
         self.cached_shards = cached_shards
         if cached_shards is not None:
@@ -73,10 +68,7 @@ class ShardHandover:
         """For each reconcile that another replica waits for, the end of its grace period or its next warning."""
 
     def follow(self, status: ElectionStatus, watches: Watches | None) -> None:
-        """
-        Apply a new assignment of shards to replicas: release the shards that moved away, take over new ones, and
-        confirm it.
-        """
+        """Release the shards that have moved away, take over the new ones, and confirm the assignment."""
         if status.epoch != self._epoch:
             self._epoch, self._acknowledged = status.epoch, None  # nothing is acknowledged yet in a new epoch
         _log_takeover(self._status.shard_map, status)
@@ -138,10 +130,7 @@ class ShardHandover:
                 yield self.shares.shard_of(raw)
 
     def _end(self, served: ServedResource, uid: str, task: asyncio.Task[None]) -> None:
-        """
-        Drop the retries of a finished reconcile whose shard moved away, and let the shard's new owner stop waiting for
-        it.
-        """
+        """Drop the retries of a finished reconcile whose shard has moved, and end the new owner's wait."""
         self._foreign.discard(task)
         takeover.drop_reassigned(served, [uid])
         self._acknowledge()

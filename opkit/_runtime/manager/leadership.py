@@ -52,9 +52,7 @@ class LeadershipManager:
         self._since = 0.0
         self._loop = asyncio.get_running_loop()
         self.failure: asyncio.Future[None] = self._loop.create_future()
-        """
-        A future that fails with `LeadershipLost` if a reconcile is still active when another replica may take over.
-        """
+        """Fails with `LeadershipLost` if a reconcile is still active when another replica may take over."""
         self._latest_status: ElectionStatus | None = None
         self.shard_handover: ShardHandover | None = None
         """The component that moves shards of objects to and from other replicas, or `None` without sharding."""
@@ -162,7 +160,6 @@ class LeadershipManager:
             logger.log(level, message, *args)
 
     def leadership(self, mode: LeaderElectionMode) -> Leadership:
-        """Return a snapshot of this replica's leadership."""
         found = Leadership.of(mode, self._latest_status, self.leader_state.now(), self._since)
         if self.shard_handover is not None and found.fencing_token is not None:
             found.fencing_token = self.leader_state.fencing_token  # that of the shard assignment, which handlers get
@@ -192,10 +189,7 @@ class LeadershipManager:
         return self.owner(served.resource.kind_name, raw) if raw is not None else None
 
     def active_runs(self) -> Sequence[str]:
-        """
-        Return "<handler> on <object>" for each active reconcile. This works from any thread, even if the event loop is
-        blocked.
-        """
+        """Return "<handler> on <object>" for each run. Any thread may call this, even if the loop is blocked."""
         kopf = self._runtime.kopf if self._runtime is not None else None
         while True:
             try:
@@ -269,10 +263,7 @@ class LeadershipManager:
             served.coordinator.interrupt()
 
     def unpause(self) -> None:
-        """
-        Resume reconciles and writes after `pause`. The caller must ensure that no other replica was the leader in
-        between.
-        """
+        """Undo `pause`. The caller must ensure that no other replica was the leader in between."""
         self.leader_state.resume()
         for served in self._watches or ():
             served.coordinator.wake()
@@ -317,7 +308,5 @@ class LeadershipManager:
 
 
 def _significant_fields(status: ElectionStatus) -> tuple[object, ...]:
-    """
-    Return the fields of a leader election status whose change needs a reaction, which a routine Lease renewal does not.
-    """
+    """Return the fields of a status whose change needs a reaction, which a routine renewal does not."""
     return status.state, status.epoch, status.holder, status.map, status.shares

@@ -12,13 +12,11 @@ class Tally[State: Hashable]:
         self._counts: collections.Counter[State] = collections.Counter()
 
     def put(self, watch: Hashable, state: State) -> None:
-        """Record the current state of a watch."""
         self._counts[state] += 1  # first, so that another thread never misses the watch
         self.discard(watch)
         self._states[watch] = state
 
     def discard(self, watch: Hashable) -> None:
-        """Stop counting a watch."""
         if watch in self._states:
             state = self._states.pop(watch)
             self._counts[state] -= 1

@@ -32,7 +32,6 @@ class ChildWrite:
         return [] if self.before is None else changed_fields(self.before, self.response, self.manifest)
 
     def digest(self) -> int:
-        """Return a hash of the manifest."""
         return hash(msgspec.json.encode(_content(self.manifest), order="deterministic"))
 
 

@@ -85,10 +85,7 @@ class DecisionLog(Observer):
             decisions[-1] = (*decisions[-1][:-1], ignored_parts(new, old))
 
     def note_generations(self, uid: str, old: int, new: int) -> None:
-        """
-        Add the old and new `metadata.generation` to the watch event last recorded for an object. Call this after
-        `on_ignored`.
-        """
+        """Add the old and the new generation to an object's last event. Call this after `on_ignored`."""
         if (decisions := self._decisions.get(uid)) and decisions[-1][1] == "event":
             decisions[-1] += (old, new)
 
@@ -182,10 +179,7 @@ class DecisionLog(Observer):
             _cut(decisions)
 
     def open(self, uid: str) -> None:
-        """
-        Start an empty history for an object that was taken over from another replica, and so has no watch event to
-        start one.
-        """
+        """Start the history of an object that was taken over from another replica, and so has no event."""
         self._decisions.setdefault(uid, [])
 
     def close(self, uid: str, name: str) -> None:
@@ -198,10 +192,7 @@ class DecisionLog(Observer):
         self._names_of_gone[name] = uid
 
     def explain_gone(self, name: str) -> list[dict[str, Any]]:
-        """
-        Return the recorded history (events, reconciles and writes) of the last deleted object with this
-        `namespace/name`.
-        """
+        """Return the history of the last deleted object with this `namespace/name`."""
         return self.explain(self._names_of_gone.get(name, ""))
 
     def gone(self) -> list[str]:
@@ -209,10 +200,7 @@ class DecisionLog(Observer):
         return [name for name, uid in self._names_of_gone.items() if self.knows(uid)]
 
     def explain(self, uid: str) -> list[dict[str, Any]]:
-        """
-        Return an object's recent events, reconciles and writes as dicts, oldest first. Their `at` is in monotonic
-        seconds.
-        """
+        """Return an object's history, oldest first. Each `at` is in monotonic seconds."""
         decisions = list(self._decisions.get(uid) or self._gone.get(uid) or ())
         _cut(decisions)
         return [_render(decision) for decision in decisions]
@@ -249,9 +237,7 @@ def _shared[T](writes: tuple[T, ...], decisions: list[Decision], kind: str) -> t
 
 
 def _cut(decisions: list[Decision]) -> None:
-    """
-    Trim an object's history to its latest entries, but keep the latest updates by other clients even if they are older.
-    """
+    """Trim a history to its latest entries, but keep the latest updates by other clients."""
     begin = len(decisions) - KEPT
     if begin <= 0:
         return

@@ -448,6 +448,5 @@ class Protector:
         self._wake(raw)  # the filters drop the event of an own write
 
     def _report(self, raw: Raw, held_by: list[str], reason: str) -> None:
-        """Report why an object's deletion waits."""
         if is_deleting(raw):
             self._reports.report(Node(self._resource.current, raw), reason, held_by)

@@ -35,7 +35,6 @@ class _Wait:
     warning: str | None = None
 
     def post_again(self) -> None:
-        """Make the next report post the Event."""
         self.next_post = -math.inf
 
 
@@ -81,7 +80,6 @@ class WaitReports:
             self._events.take(dataclasses.replace(occurrence, is_state=True))
 
     def report_finalizers(self, node: Node, reason: str) -> None:
-        """Report why an object's own finalizers wait."""
         if not (is_deleting(node.raw) and in_use_finalizers(node.raw)):  # otherwise, its protector reports it
             self.report(node, reason)
         wait = self._wait_of(node)
@@ -93,7 +91,6 @@ class WaitReports:
             self._warn(node, "StillInUse", message)
 
     def report_collector(self, node: Node, why: str) -> None:
-        """Report that a finalizer waits for the garbage collector."""
         wait = self._wait_of(node)
         meta = metadata(node.raw)
         message = f"{node}: {why}."

@@ -76,7 +76,5 @@ def failure_key(report: Report) -> _FailureKey:
 
 
 def normalize_message(message: str) -> str:
-    """
-    Replace each word that contains a digit with `#`, so that error messages compare equal despite timestamps and IDs.
-    """
+    """Replace each word that has a digit with `#`, so that messages are equal despite timestamps and IDs."""
     return _WORD.sub(lambda word: "#" if _DIGIT.search(word[0]) else word[0], message)

@@ -57,10 +57,7 @@ class EventOccurrence:
     is_ours: bool = False
     """Whether opkit itself, and not a handler, posts this Event."""
     on_loss: Callable[[], None] | None = None
-    """
-    A callback for when this Event is lost to a rate limit, an outage or lost leadership, so that it can be posted
-    again.
-    """
+    """Called if a rate limit, an outage or lost leadership drops the Event, so that it can be posted again."""
     is_state: bool = False
     """Whether the message describes a current state, and so replaces the previous one with the same reason."""
 
@@ -121,10 +118,7 @@ def reference_to(body: Mapping[str, Any]) -> Raw:
 
 
 def name_of(about: Raw, fields: tuple[str, ...]) -> str:
-    """
-    Return a name for a Kubernetes Event: the involved object's name plus a hash of `fields`, so it is stable across
-    restarts.
-    """
+    """Return the object's name plus a hash of `fields`, so that an Event's name is stable across restarts."""
     digest = hashlib.sha256("\0".join(fields).encode("utf-8", "replace")).hexdigest()
     name = str(about["name"])[:200].rstrip("-.")
     if not _NAME.fullmatch(name):  # names of Roles, for example, can be invalid for an Event
@@ -133,7 +127,6 @@ def name_of(about: Raw, fields: tuple[str, ...]) -> str:
 
 
 def event_action_of(name: str) -> str:
-    """Convert a handler name to a valid Event action."""
     return cut("-".join(name.split()), _LONGEST_WORD) or "Reconcile"
 
 
@@ -188,10 +181,7 @@ class SeriesIndex:
     """Deduplicate Kubernetes Events: count repeats in one `Series`, aggregate similar ones, and rate-limit new ones."""
 
     def __init__(self, source: str = "") -> None:
-        """
-        Create the index. `source` is the operator's name, which keeps the names of its Events distinct from other
-        operators'.
-        """
+        """`source` is the operator's name, which keeps the names of its Events apart from other operators'."""
         self._source = source
         # Unwritten series are never evicted. The other tables are bounded.
         self._unwritten: dict[tuple[str, ...], Series] = {}
@@ -221,9 +211,7 @@ class SeriesIndex:
         return series
 
     def settle(self, series: Series) -> None:
-        """
-        Record that an Event's count is up to date on the API server, so that its `Series` may be evicted from memory.
-        """
+        """Record that the API server has an Event's count, so that its `Series` may be evicted."""
         if self._unwritten.pop(series.key, None) is not None:
             self._written[series.key] = series
 
@@ -233,10 +221,7 @@ class SeriesIndex:
         self._written.pop(series.key, None)
 
     def _is_posted_separately(self, event: EventOccurrence, now: float) -> bool:
-        """
-        Return whether an Event is posted separately, because its object has had few distinct messages for that reason
-        lately.
-        """
+        """Return whether an Event's object has lately had few distinct messages for its reason."""
         group = (event.uid, event.type, event.reason)
         fields = self._messages.renew(group, {})
         if event.message not in fields:
@@ -263,9 +248,7 @@ class _ObjectQueue:
     """Queue the Kubernetes Events about one object that are not yet written to the API server, oldest first."""
 
     uid: str | None = None
-    """
-    The UID of the object that the Events are about; `None` for an update of an Event's count, which needs no ordering.
-    """
+    """The UID of the involved object; `None` for an update of a count, which needs no ordering."""
     waiting: collections.deque[Series] = dataclasses.field(default_factory=collections.deque)
     is_queued: bool = False
 
@@ -521,9 +504,7 @@ class EventRecorder:
             self.outcomes["created"] += 1
 
     async def _adopt(self, series: Series, body: Raw) -> None:
-        """
-        Continue counting in an Event object that already exists, because it was created before the operator restarted.
-        """
+        """Continue the count of an Event that was created before a restart."""
         # The response to this patch contains the existing count.
         known = await self._patch(series, {"lastTimestamp": body["lastTimestamp"]})
         # Don't add it if this is our own create, whose response was lost.
@@ -626,10 +607,7 @@ def _is_transient(error: ApiError) -> bool:
 
 
 def _is_pointless(error: ApiError) -> bool:
-    """
-    Return whether an error means that posting an Event is pointless: the namespace is going away, or leadership is
-    lost.
-    """
+    """Return whether an error shows that the namespace is going away, or that leadership is lost."""
     causes = error.details.get("causes") or ()
     return (
         isinstance(error, NotFound)

@@ -138,7 +138,6 @@ class CacheLookup:
         self._found: dict[tuple[str, str, str], WatchedResource | None] = {}
 
     def add(self, resource: TrackedResource, caches: Caches, *, is_dynamic: bool = False) -> None:
-        """Register the caches of a watched resource."""
         (self._dynamic if is_dynamic else self._watched).append((resource, caches))
 
     def invalidate(self) -> None:

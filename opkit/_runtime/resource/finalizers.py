@@ -44,10 +44,7 @@ class FinalizerResults:
         self._removed: BoundedDict[tuple[str, str], None] = BoundedDict(_REMEMBERED)
 
     def remove(self, raw: Raw, name: str) -> None:
-        """
-        Record that a finalizer was removed from an object, so that a lagging watch of another API version won't rerun
-        it.
-        """
+        """Record a finalizer's removal, so that a lagging watch of another version won't run it again."""
         done = (identity(raw), name)
         self.succeeded.discard(done)
         if is_deleting(raw):
@@ -192,5 +189,4 @@ class Finalizers:
                 body = await self._remove(body, finalizer.name, manager)
 
     def removals(self) -> Sequence[asyncio.Task[Raw | None]]:
-        """Return the tasks of the finalizer removals in progress."""
         return tuple(self._removals)

@@ -35,7 +35,6 @@ def attached_by(managers: Collection[str], names: Iterable[str], raw: Raw, resou
 
 
 def edit_command(raw: Raw, resource: Resource) -> str:
-    """Return the kubectl command that edits an object."""
     meta = metadata(raw)
     namespace = f" -n {meta['namespace']}" if meta.get("namespace") else ""
     return f"kubectl edit {resource.kind_name} {meta['name']}{namespace}"

@@ -66,7 +66,6 @@ class KindState:
         self.kopf_leftovers.close()
 
     def selectors(self) -> Iterable[ControllerSelector]:
-        """Return the selectors of the controllers of all API versions."""
         return (selector for selection in self.selections for selector in selection.selectors)
 
     def has_cached_all(self, namespace: str | None) -> bool:
@@ -134,10 +133,7 @@ class KindState:
         return (write.name, write.namespace) == (metadata(raw).get("name"), metadata(raw).get("namespace"))
 
     def forget(self, uid: str, name: str, *, is_deleted: bool = False) -> None:
-        """
-        Drop the `memo` and finalizer results of an object that is no longer cached, and archive its `opkit explain`
-        history.
-        """
+        """Drop the state of an object that is no longer cached, and archive its history."""
         if self.is_cached(uid):
             return
         if is_deleted:  # an object that has left a selector or moved to another process may return
@@ -149,17 +145,13 @@ class KindState:
         self.drop_memo(uid)
 
     def drop_memo(self, uid: str) -> None:
-        """
-        Drop an object's `memo` (its handlers' in-memory data), unless it is still cached or awaits a delete handler
-        call.
-        """
+        """Drop an object's `memo`, unless the object is cached or awaits a delete handler call."""
         if self.is_cached(uid):
             return
         if not any(uid in pending for pending in self.pending_deletes):
             self.memos.pop(uid, None)
 
     def is_cached(self, uid: str) -> bool:
-        """Return whether any cache has an object."""
         return any(uid in store for store in self._stores())
 
     def _stores(self) -> Iterable[Store]:

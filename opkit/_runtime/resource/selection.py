@@ -48,7 +48,6 @@ class KeptObjects:
         self.claimed.discard(uid)
 
     def forget(self, uid: str) -> None:
-        """Forget an object that is no longer cached."""
         self.attached.pop(uid, None)
         self.claimed.discard(uid)
 

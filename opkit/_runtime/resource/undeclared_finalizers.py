@@ -43,7 +43,6 @@ class UndeclaredFinalizers:
         return [name for name in dict.fromkeys(names) if name.partition("/")[0] in domains or name == self._own]
 
     def note(self, raw: Raw, resource: Resource) -> None:
-        """Record the undeclared finalizers that an object has now."""
         uid = identity(raw)
         self.forget(uid)
         for name in self.of(raw, resource):
@@ -54,7 +53,6 @@ class UndeclaredFinalizers:
                 logger.warning("%s", describe(name, raw, resource))
 
     def forget(self, uid: str) -> None:
-        """Stop tracking an object."""
         for key in itertools.product(self.tracked.pop(uid, ()), (False, True)):
             self._objects[key].pop(uid, None)
             if not self._objects[key]:

@@ -95,7 +95,6 @@ class FollowUps:
             run.created.add(Child(resource.kind_name, prefix or metadata(raw)["name"], is_generated=bool(prefix)))
 
     def note_deleted(self, uid: str) -> None:
-        """Record that a run has deleted an object."""
         if self.is_used:
             self._runs.setdefault(uid, _Run()).has_deleted = True
 

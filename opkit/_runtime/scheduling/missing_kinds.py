@@ -37,7 +37,6 @@ class MissingKinds:
         self.note_unserved(selector for selector in self._owns if selector.select([resource]))
 
     def forget(self, uid: str) -> None:
-        """Stop an object from waiting."""
         for uids in self._waiting.values():
             uids.pop(uid, None)
 

@@ -154,7 +154,6 @@ class Pacer:
         self._postpone_idle(now)
 
     def remove(self, uid: str) -> None:
-        """Remove an object from the queue, if it is there."""
         if (waiter := self._waiters.pop(uid, None)) is not None:
             del self._queue[bisect.bisect_left(self._queue, waiter.position)]
 

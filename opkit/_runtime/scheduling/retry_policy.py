@@ -63,7 +63,6 @@ class RetryPolicy:
         return again
 
     def after_delete(self, request: Request, report: Report, now: float, rng: random.Random) -> Request | None:
-        """Return the request for the retry of a delete handler call, or `None`."""
         if report.outcome is Outcome.THROTTLED:
             return _postponed(request, now + report.throttled_for)
         if report.outcome is not Outcome.FAILURE or counts_as_success(report):
@@ -169,10 +168,7 @@ def follow_up(request: Request, now: float) -> Request:
 
 
 def is_throttled(report: Report) -> bool:
-    """
-    Return whether a reconcile failed because an API call by opkit, not by the handler, got HTTP 429. That costs no
-    attempt.
-    """
+    """Return whether a request of opkit's, not of the handler's, got HTTP 429. That costs no attempt."""
     return report.by_runtime and isinstance(report.error, ApiError) and report.error.status == 429
 
 
@@ -241,10 +237,7 @@ def _delay_of(error: BaseException, rng: random.Random | None) -> float | None:
 
 
 def _restore_retry(request: Request, retry_due: float) -> Request:
-    """
-    Return the originally scheduled retry, after an event caused an early reconcile during the backoff and that failed
-    too.
-    """
+    """Return the retry as it was scheduled, after an early reconcile during the backoff has failed too."""
     again = _request(request, retry_due, Trigger.RETRY)
     again.attempt, again.backoff_shortened = request.attempt, True
     return again

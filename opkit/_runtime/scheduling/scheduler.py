@@ -166,7 +166,6 @@ class Scheduler:
         return (uid := self.uid_of(name, namespace)) is not None and self.schedule(uid, after, trigger, low=low)
 
     def uid_of(self, name: str, namespace: str | None) -> str | None:
-        """Return the UID of the cached object with this name."""
         return self._selector.store.names().get((namespace if self._resource.current.namespaced else None, name))
 
     def schedule_refresh(self, uid: str) -> None:

@@ -41,7 +41,6 @@ class SyncWaits:
         self._waits_of.setdefault(uid, set()).add(wait)
 
     def discard(self, uid: str) -> None:
-        """Forget all waits of an object."""
         for wait in self._waits_of.pop(uid, ()):
             del self._uids[wait][uid]
             if not self._uids[wait]:

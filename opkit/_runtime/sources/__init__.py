@@ -1,3 +1,1 @@
-"""
-Trigger reconciles for reasons other than a change of the object itself: changed secondary objects and poll results.
-"""
+"""Trigger reconciles for the changes of secondary objects, and for the results of polls."""

@@ -56,16 +56,10 @@ class Dependents:
         self.changes = 0
         """The number of changes to the cached objects so far."""
         self._tracked: BoundedDict[Name, list[Key]] = BoundedDict(_MAX_TRACKED)
-        """
-        The secondary objects that handlers have read or written but the watch has not delivered, each with its primary
-        objects.
-        """
+        """The primary objects of each object that a handler has seen, but the watch has not delivered."""
 
     def adopt(self) -> None:
-        """
-        Index the secondary objects that are already cached, and trigger their primary objects, as if they had just been
-        added.
-        """
+        """Treat the secondary objects that are already cached as if they had just been added."""
         for uid in self._store:
             if (raw := self._store.get(uid)) is not None:
                 self.on_change(Change(ChangeType.ADDED, uid, raw, is_initial=True))
@@ -146,9 +140,7 @@ class Dependents:
         self.relation.forget(uid)
 
     def _is_writer(self, key: Key, written_by: WrittenBy | None) -> bool:
-        """
-        Return whether a change of a secondary object was written by the reconcile of the primary object `key` itself.
-        """
+        """Return whether the reconcile of the primary object `key` has written a change."""
         if written_by is None or written_by[0] != self._scheduler.full_name:
             return False
         if isinstance(key, str):

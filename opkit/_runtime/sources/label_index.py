@@ -31,7 +31,6 @@ class Labeled(NamedTuple):
 
     @classmethod
     def of(cls, raw: Raw) -> Labeled:
-        """Return the namespace and labels of an object."""
         meta = metadata(raw)
         return cls(meta.get("namespace"), meta.get("labels") or {})
 
@@ -43,7 +42,6 @@ class LabelQuery(NamedTuple):
     namespace: str | None = None
 
     def matches(self, labeled: Labeled) -> bool:
-        """Return whether an object is selected."""
         return self.namespace in (None, labeled.namespace) and self.selector.matches(labeled.labels)
 
 
@@ -106,7 +104,6 @@ class LabelIndex:
                 add_member(matches.uids, [after.namespace], uid)
 
     def queries_of(self, raw: Raw) -> list[LabelQuery]:
-        """Return the added queries that a body matches."""
         return [matches.query for matches in self._matching(Labeled.of(raw))] if self._queries else []
 
     def uids(self, query: LabelQuery, namespaces: Iterable[str] | None) -> list[str]:

@@ -33,9 +33,7 @@ class Overlay:
         """By UID: the resource version up to which reads omit an object."""
 
     def is_ahead(self, raw: Raw) -> bool:
-        """
-        Return whether an object's body from an API response is newer than what the watch has delivered to the cache.
-        """
+        """Return whether a response is newer than what the watch has delivered."""
         namespace, name = name_of(raw)
         version = version_number(raw)
         if version is None:
@@ -46,9 +44,7 @@ class Overlay:
         return version > reached or self._store.is_buffering_events(name, namespace)
 
     def put(self, raw: Raw, keys: tuple[Key, ...]) -> None:
-        """
-        Store a secondary object's body from an API response, with the keys of the primary objects that it belongs to.
-        """
+        """Store a response under the keys of its primary objects."""
         name = name_of(raw)
         scope = self._progress.scope_of(name[0])
         if (known := self._get(name)) is not None:
@@ -69,9 +65,7 @@ class Overlay:
         self._deleted[uid] = max(self._deleted.get(uid, 0), math.inf if up_to is None else up_to)
 
     def uids(self, namespace: str | None, name: str | None) -> set[str]:
-        """
-        Return the UIDs with a namespace and name, from the cache and from newer API responses. `None` is a wildcard.
-        """
+        """Return the UIDs with a namespace and name, in the cache and the responses. `None` is a wildcard."""
         if name is not None:
             return {identity(raw) for raw in (self._get((namespace, name)), self._store.find(name, namespace)) if raw}
         recorded = [(key, identity(raw)) for entries in self._entries.values() for key, (raw, _) in entries.items()]
@@ -113,9 +107,7 @@ class Overlay:
         return {name: stored[name] for namespace in namespaces if (name := (namespace, lookup.name)) in stored}
 
     def prune(self, scope: Scope) -> None:
-        """
-        Drop the stored API responses of a namespace that the cache has caught up with, stopping at the first newer one.
-        """
+        """Drop the responses that the cache has caught up with, up to the first newer one."""
         entries = self._entries.get(scope)
         while entries and not self.is_ahead(entries[name := next(iter(entries))][0]):
             self._remove(scope, name)

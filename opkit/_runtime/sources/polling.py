@@ -54,17 +54,11 @@ class PolledValues:
     """Track the values that a poll handler returned for one object."""
 
     baseline: Any = _UNKNOWN
-    """
-    The value that polls are compared with to detect a change: the one polled after the last reconcile, or else the
-    first.
-    """
+    """The value that shows a change: the one polled after the last reconcile, or else the first."""
     polled: Any = _UNKNOWN
     """The latest polled value."""
     ended: Moment | None = None
-    """
-    The time when the object's last reconcile ended; reset to `None` once a later poll has set the value to compare
-    with.
-    """
+    """When the object's last reconcile ended, until a later poll has set the baseline."""
     failed: bool = False
     """Whether the poll handler has failed, or was in backoff, since the object's last reconcile."""
     is_initial: bool = False
@@ -88,13 +82,10 @@ class PolledValues:
         self.baseline = self.polled
 
     def note_failure(self) -> None:
-        """Record a failed poll."""
         self.failed = True
 
     def take(self, value: Any, begun: Moment) -> bool:
-        """
-        Record the result of a poll that started at `begun`, and return whether it has changed and so needs a reconcile.
-        """
+        """Record the result of a poll that started at `begun`, and return whether it has changed."""
         value = copy.deepcopy(value)  # the user may modify it later
         before, self.polled = self.polled, value
         if self.ended is None:
@@ -147,9 +138,7 @@ _ALL = ""
 
 @dataclasses.dataclass(eq=False, slots=True)
 class _Schedule:
-    """
-    Store when a poll handler is next due and how it has failed, for one object or for one call that covers all objects.
-    """
+    """Store when a poll is next due and how it has failed, for one object or for one call that covers all."""
 
     due: float
     allowance: TokenBucket
@@ -427,9 +416,7 @@ class Poller:
         return not any(is_deleting(raw) or selector.filters.admits(raw).accepted for selector in selectors)
 
     def _body(self, uid: str) -> Raw | None:
-        """
-        Return the newest cached body with this UID, or `None` unless a controller on this replica handles the object.
-        """
+        """Return an object's newest body, if a controller on this replica handles it."""
         for selector in self._selection.selectors:
             raw = selector.store.get(uid)
             if raw is not None and selector.view.matches(raw) and self._selection.is_ours(raw):

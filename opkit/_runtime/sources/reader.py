@@ -77,15 +77,9 @@ class SecondaryReader:
         self._wake = wake
         self._overlay = Overlay(watch.store, watch.progress)
         self._unknown: dict[str, set[_Query]] = {}
-        """
-        By primary UID: the secondary objects to list again, because a handler's write to them may or may not have
-        succeeded.
-        """
+        """By primary UID: what to list again, because the outcome of a handler's write is unknown."""
         self._stale: set[_Query] = set()
-        """
-        The namespaces and names of secondary objects that may be stale in the cache, and must be listed before they are
-        read.
-        """
+        """What may be stale in the cache, and must be listed before it is read."""
         self._denied: set[Scope] = set()
         """The namespaces whose last list by `refresh` was forbidden. An open watch outlives its permission."""
         self._unwatched: set[Scope] = set()
@@ -96,7 +90,6 @@ class SecondaryReader:
 
     @property
     def resource(self) -> Resource:
-        """Return the secondary resource."""
         return self._relation.resource.current
 
     def hold(self, primary: Raw) -> None:
@@ -244,7 +237,6 @@ class SecondaryReader:
         return unsynced and unsynced - self._denied_namespaces(primary, unsynced)
 
     def _unsynced_error(self, primary: Raw, unsynced: set[Scope], *, is_narrowed: bool) -> NotSynced:
-        """Return the error for secondary objects in namespaces that have not been listed."""
         where = "" if None in unsynced else f" in namespace {min(unsynced, key=str)}"
         error = NotSynced(
             f"{self.resource.kind_name}{where} have not been listed, or the last list failed; if this persists, check "
@@ -312,10 +304,7 @@ class SecondaryReader:
         return bool(self._relation.related(raw))
 
     def needs_refresh(self, primary: Raw) -> bool:
-        """
-        Return whether a primary object's secondary objects must be listed from the API server before its handler reads
-        them.
-        """
+        """Return whether a primary object's secondary objects must be listed before they are read."""
         return bool(self._stale) or self._refreshing.locked() or identity(primary) in self._unknown
 
     async def refresh(self, primary: Raw) -> None:
@@ -349,10 +338,7 @@ class SecondaryReader:
         self._unknown.pop(uid, None)
 
     def invalidate(self) -> None:
-        """
-        Require a list from the API server before secondary objects are next read, as the watch may lack another
-        replica's writes.
-        """
+        """Require a list before the next read, because the watch may lack another replica's writes."""
         self._stale.update((scope, None) for scope in self._progress.synced)
 
     def _namespaces(self, primary: Raw, candidates: Collection[Scope] | None = None) -> list[str | None]:
@@ -457,9 +443,7 @@ class SecondaryReader:
             self._put(overlay, raw, is_selected=self.options.selects(raw))
 
     def _is_tracked(self, write: Write, response: Raw | None, primary: str | None) -> bool:
-        """
-        Return whether a write affects what `secondary()` returns. Warn about secondary objects that no watch covers.
-        """
+        """Return whether a write affects `secondary()`. Warn about an object that no watch covers."""
         scope = self._progress.scope_of(write.namespace)
         if scope in self._progress.scopes:
             return True
@@ -499,9 +483,7 @@ class SecondaryReader:
             overlay.put(kept, ())  # hides the cached object, which has left the selector
 
     def on_synced(self, scope: Scope) -> None:
-        """
-        Reconcile the primary objects whose handlers got `NotSynced`, now that the secondary resource's cache is synced.
-        """
+        """Reconcile the primary objects whose handlers got `NotSynced`."""
         self._changes += 1
         self._wake((self._progress, scope))
 
@@ -511,10 +493,7 @@ class SecondaryReader:
         self._overlay.prune(scope)
 
     def on_reset(self, scope: Scope) -> None:
-        """
-        Drop the stored write responses of a namespace, because its watch has stopped or etcd was restored from a
-        backup.
-        """
+        """Drop the responses of a scope, because its watch has stopped or etcd was restored."""
         self._changes += 1
         self._overlay.clear(scope)
         if scope not in self._progress.scopes:
@@ -525,5 +504,4 @@ class SecondaryReader:
 
 
 def both_selectors(one: str | None, other: str | None) -> str | None:
-    """Return a selector that requires both of two optional selectors."""
     return ",".join(filter(None, (one, other))) or None

@@ -68,7 +68,6 @@ class Referenced(Relation):
         self._held.pop(uid, None)
 
     def references(self, primary: Raw) -> ResolvedReferences:
-        """Return what a primary object refers to."""
         held = self._held.get(identity(primary))
         if held is None:
             return self._resolve(primary)

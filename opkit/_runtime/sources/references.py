@@ -62,7 +62,6 @@ class ReferenceIndex:
         return self._evaluate(primary)[0]
 
     def names(self, primary: Raw) -> tuple[Name, ...]:
-        """Return the names among a primary object's targets."""
         return names_among(self.targets(primary))
 
     def check(self, primary: Raw, *, is_other: bool = False) -> None:
@@ -105,11 +104,9 @@ class ReferenceIndex:
         return self._last[1:]
 
     def referrers(self, target: Target) -> tuple[str, ...]:
-        """Return the UIDs of the primary objects that have a target."""
         return tuple(self._uids.get(target, ()))
 
     def bodies(self, target: Target) -> Iterator[Raw]:
-        """Return the cached objects that have a target."""
         return (raw for uid in self._uids.get(target, ()) if (raw := self._primaries.get(uid)) is not None)
 
 
@@ -146,10 +143,8 @@ class ChainedIndex:
 
 
 def names_among(targets: Iterable[Target]) -> tuple[Name, ...]:
-    """Return the targets that are names."""
     return tuple(target for target in targets if isinstance(target, tuple))
 
 
 def selectors_among(targets: Iterable[Target]) -> list[SelectorTarget]:
-    """Return the targets that are selectors."""
     return [target for target in targets if isinstance(target, SelectorTarget)]

@@ -176,7 +176,6 @@ class Children(PrimaryIndex):
         return (identity(primary),)
 
     def count(self, uid: str) -> int:
-        """Return the number of an owner's cached children."""
         return len(self._uids.get(uid, ()))
 
     def detached_keys(self, owner: Raw, lookup: Lookup | None) -> list[Key]:
@@ -199,7 +198,6 @@ class Children(PrimaryIndex):
         return lookup.namespace or metadata(owner).get("namespace"), lookup.name
 
     def is_detached(self, raw: Raw, owner: Raw, *, with_released: bool) -> bool:
-        """Return whether an object is a detached child of an owner."""
         is_outside = is_cross_namespace(owner, raw)
         if (is_outside and not self._crosses_namespaces) or identity(owner) in self.related(raw):
             return False

@@ -17,7 +17,6 @@ class ResolvedSelector(NamedTuple):
     namespaces: frozenset[str] | None
 
     def matches(self, raw: Raw) -> bool:
-        """Return whether an object is selected."""
         labeled = Labeled.of(raw)
         return self.includes(labeled.namespace) and self.query.matches(labeled)
 
@@ -55,7 +54,6 @@ class ResolvedReferences:
         return {namespace for namespace in named if namespace and not dns_label_problems(namespace)}
 
     def namespaces_of(self, name: str) -> Collection[str | None]:
-        """Return the namespaces in which a name is referred to."""
         return self._by_name.get(name, ())
 
     def namespaces_for(self, name: str | None) -> Set[str | None]:

@@ -58,7 +58,6 @@ def targets_in(result: Any, namespace: str | None, declared: Reference, referenc
 
 
 def namespace_targets(targets: Iterable[Target]) -> Iterator[Target]:
-    """Yield a target for the Namespaces of each namespace selector."""
     for target in targets:
         if isinstance(target, SelectorTarget) and target.namespaces is not None:
             yield SelectorTarget(target.namespaces)

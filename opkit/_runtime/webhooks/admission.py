@@ -108,7 +108,6 @@ def rejected(code: int, message: str, details: Raw | None = None) -> Raw:
 
 
 def denied(error: Denied, source: AdmissionSource) -> Raw:
-    """Return the fields of the response for a handler's `Denied`."""
     causes = [{"reason": "FieldValueInvalid", "field": field, "message": text} for field, text in error.causes]
     details = {"name": source.name, "group": source.resource.group, "kind": source.resource.kind, "causes": causes}
     return rejected(error.status, error.message, details if causes else None)

@@ -87,7 +87,6 @@ class WebhookHost:
         return self._components is not None
 
     def start(self, components: Components) -> None:
-        """Start calling handlers."""
         self._components = components
         self._started.set()
 
@@ -97,7 +96,6 @@ class WebhookHost:
         self._started = asyncio.Event()
 
     async def wait_until_ready(self) -> Components:
-        """Wait until handlers can be called."""
         while self._components is None:
             await self._started.wait()
         return self._components
@@ -220,7 +218,6 @@ class WebhookHost:
 
 
 def _span(webhook: AdmissionWebhook | ConversionWebhook, request: Raw) -> contextlib.AbstractContextManager[None]:
-    """Return the root span of a review."""
     if not _tracing.is_enabled():
         return contextlib.nullcontext()
     if isinstance(webhook, ConversionWebhook):

@@ -39,9 +39,7 @@ class _Claim:
 
 @dataclasses.dataclass(eq=False)
 class Data:
-    """
-    Store the entries and claims that the clients of an in-memory queue share. Times are on the event loop's clock.
-    """
+    """Store the entries and claims that the clients share. Times are on the event loop's clock."""
 
     waiting: dict[EntryKey, Entry] = dataclasses.field(default_factory=dict)
     held: dict[tuple[str, str], _Claim] = dataclasses.field(default_factory=dict)
@@ -60,10 +58,7 @@ class Data:
 
 
 class MemoryBackend:
-    """
-    Implement the shared work queue protocol, `QueueBackend`, in memory. Pass another instance's `data` to share its
-    queue.
-    """
+    """Implement `QueueBackend` in memory. Pass another instance's `data` to share its queue."""
 
     def __init__(self, data: Data | None = None) -> None:
         self.data = data if data is not None else Data()
@@ -166,9 +161,7 @@ class MemoryBackend:
         return lost
 
     def _release(self, entry: Entry) -> None:
-        """
-        Release a worker's claim on an object, and wake the clients of each controller that has an entry queued for it.
-        """
+        """Release a claim, and wake the clients of each controller that has an entry for the object."""
         del self.data.held[entry.resource, entry.request.key]
         for place in self.data.waiting:
             if (place.resource, place.uid) == (entry.resource, entry.request.key):

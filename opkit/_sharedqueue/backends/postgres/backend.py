@@ -37,9 +37,7 @@ BATCH = 1000
 
 
 _Key = tuple[str, int]
-"""
-The key of a queue write: an object's UID, and the fencing token of the worker that has claimed the object (0 if none).
-"""
+"""An object's UID, and the fencing token of the worker that has claimed it, or 0."""
 
 
 class _Draft(NamedTuple):
@@ -115,10 +113,7 @@ class PostgresBackend:
                     await wakeup.has_work.wait()
 
     def _on_notification(self, message: str | None) -> None:
-        """
-        Wake the controllers that a NOTIFY message has work for. `None` means that messages may have been missed: wake
-        all.
-        """
+        """Wake the controllers that a message has work for, or all if `None` means that some were missed."""
         try:
             resource, controller, due, is_over = json.loads(message or "")
         except ValueError, TypeError:
@@ -211,9 +206,7 @@ class _PostgresWakeup:
         self.begin()
 
     def begin(self) -> int:
-        """
-        Reset the wake-up flag before entries are fetched from the queue, and return a sequence number for that fetch.
-        """
+        """Reset the wake-up flag before a fetch, and return the fetch's sequence number."""
         self.has_work.clear()
         self._next, self._is_stuck = math.inf, True
         self._last_fetch += 1

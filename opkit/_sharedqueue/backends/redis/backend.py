@@ -41,13 +41,9 @@ class _Change:
     hold: Claim | None
     entry: Entry | None
     waiting: str = ""
-    """
-    The encoded queue entry that Redis last reported for the same object and controller, to merge with; empty if none.
-    """
+    """The entry that Redis last reported for the same object and controller, to merge with; or empty."""
     since: int = 0
-    """
-    The Redis server time, in microseconds, from which the queue entry's delays count; 0 for the moment it is stored.
-    """
+    """The server's time in microseconds from which the entry's delays count; 0 for when it is stored."""
 
     def row(self) -> list[object]:
         """Return this queue update as an argument for the Lua script."""
@@ -67,9 +63,7 @@ class _RedisWakeup:
 
     event: asyncio.Event = dataclasses.field(default_factory=asyncio.Event)
     next_due: float = math.inf
-    """
-    The Redis server time, in microseconds, at which this worker next checks the queue. Later work needs no wake-up.
-    """
+    """The server's time in microseconds at which this worker next checks. Later work needs no wake-up."""
 
 
 def _microseconds(seconds: float) -> int:
@@ -95,10 +89,7 @@ def _read_hold(resource: str, uid: str, stored: str, now: int) -> Waiting:
 
 
 class RedisBackend:
-    """
-    Store the shared work queue called `name` in Redis or Valkey. Raises `QueueBackendError` if redis-py is not
-    installed.
-    """
+    """Store a queue in Redis or Valkey. Raises `QueueBackendError` if redis-py is not installed."""
 
     def __init__(self, url: str, *, name: str = "opkit") -> None:
         try:
@@ -164,10 +155,7 @@ class RedisBackend:
         return ClaimResult(holds, (int(next_due) - now) / 1e6)
 
     def _on_notification(self, message: str | None) -> None:
-        """
-        Wake the controller that a pub/sub message has work for. `None` means that messages may have been missed: wake
-        all.
-        """
+        """Wake the controller that a message has work for, or all if `None` means that some were missed."""
         if message is None:
             for wakeup in self._wakeups.values():
                 wakeup.event.set()

@@ -84,9 +84,7 @@ def _cancellable() -> Iterator[None]:
 
 
 class RedisConnections:
-    """
-    Manage one client's Redis connections. `notify` gets each pub/sub message, or `None` if some may have been missed.
-    """
+    """Manage one client's connections. `notify` gets each message, or `None` if some may be missing."""
 
     def __init__(self, url: str, name: str, notify: Callable[[str | None], None]) -> None:
         self._name, self._notify = f"{{{name}}}", notify
@@ -202,9 +200,7 @@ class RedisConnections:
             self._notify(None)
 
     async def _receive_messages(self, channel: PubSub) -> None:
-        """
-        Forward Redis pub/sub messages to the `notify` callback, until the connection breaks or a ping gets no response.
-        """
+        """Forward messages to `notify`, until the connection breaks or a ping gets no response."""
         is_asked = False
         while True:
             message = await channel.get_message(timeout=TIMEOUT / 2)
