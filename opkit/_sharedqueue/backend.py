@@ -60,7 +60,7 @@ class Entry:
     namespace: str | None
     name: str
     request: Request
-    """The request, without a body. Its `due` and `retry_due` are seconds from now."""
+    """The request, without a body. Its key is the UID, and `due` and `retry_due` are seconds from now."""
     expirations: int = 0
     """How often in a row a worker took this entry, and then died or was disconnected."""
 

@@ -28,12 +28,11 @@ lazy from opkit._core.timing.clock import time_of_day
 lazy from opkit._endpoints import health, trigger_server
 lazy from opkit._endpoints.dashboard import routes as dashboard_routes
 lazy from opkit._endpoints.metrics import routes as metrics_routes
-lazy from opkit._endpoints.metrics.access import with_authentication
+lazy from opkit._endpoints.metrics.routes import with_authentication
 lazy from opkit._endpoints.server import listeners as server
 lazy from opkit._endpoints.server.listeners import Listener, group_by_address
-lazy from opkit._endpoints.status.authentication import Authenticator, TokenCheck
+lazy from opkit._endpoints.status.authentication import Authenticator, TokenCheck, TokenFile, read_token
 lazy from opkit._endpoints.status.state import OperatorStatus
-lazy from opkit._endpoints.status.token_file import TokenFile, read_token
 lazy from opkit._endpoints.status.token_review import METRICS_URL, STATUS_URL, ReviewCache, Reviewer
 lazy from opkit._endpoints.webhooks import pki
 lazy from opkit._runtime.operator import Operator

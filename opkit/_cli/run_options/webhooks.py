@@ -19,10 +19,9 @@ from opkit._endpoints.server.address import Address, parse_address
 from opkit._logging import get_logger
 lazy from opkit._cli.run_options.endpoints import EndpointOptions
 lazy from opkit._endpoints.server.listeners import Unavailable, bind, load_certificates
-lazy from opkit._endpoints.webhooks import server
 lazy from opkit._endpoints.webhooks.bundles import Service
 lazy from opkit._endpoints.webhooks.rotation import managed_certificate
-lazy from opkit._endpoints.webhooks.server import Tls
+lazy from opkit._endpoints.webhooks.routes import SHUTDOWN_DELAY, Tls, serving
 lazy from opkit._registry.plan.plan import Plan
 lazy from opkit._runtime.operator import Operator
 
@@ -56,9 +55,9 @@ class WebhookOptions:
     @contextlib.asynccontextmanager
     async def serving(self, operator: Operator, *, lingers: bool) -> AsyncIterator[None]:
         """Serve the webhooks of the operator that runs in the block; with `lingers`, also briefly after a signal."""
-        tls, delay = self._tls(operator), server.SHUTDOWN_DELAY if lingers else 0.0
+        tls, delay = self._tls(operator), SHUTDOWN_DELAY if lingers else 0.0
         with self.bound() as sockets:
-            async with server.serving(operator, self.address, sockets, tls, delay):
+            async with serving(operator, self.address, sockets, tls, delay):
                 yield
 
     def _tls(self, operator: Operator) -> Tls:

@@ -5,17 +5,22 @@ Samples are read in the event loop and rendered in a thread. Concurrent scrapes 
 """
 
 import asyncio
+import dataclasses
+import functools
 from collections.abc import Iterable, Iterator, Mapping
 
+import aiohttp.typedefs
 import aiohttp.web
 import prometheus_client
 from prometheus_client import Metric
 from prometheus_client.registry import Collector
 
+from opkit._core.timing.clock import LoopClock
 from opkit._endpoints.metrics.collector import metrics_of
 from opkit._endpoints.metrics.families import Family
 from opkit._endpoints.metrics.samples import Sample, read, versions
 from opkit._endpoints.server.routes import RouteGroup
+from opkit._endpoints.status.authentication import Authenticator
 from opkit._logging import get_logger
 lazy from opkit._runtime.operator import Operator
 
@@ -98,3 +103,20 @@ class _Collected(Collector):
 
     def collect(self) -> Iterable[Metric]:
         return self._metrics
+
+
+def with_authentication(group: RouteGroup, authenticator: Authenticator) -> RouteGroup:
+    """Return the same routes with a token check. Other routes on their port, such as the probes, are not affected."""
+
+    async def serve(handler: aiohttp.typedefs.Handler, request: aiohttp.web.Request) -> aiohttp.web.StreamResponse:
+        rejection = await authenticator.check_scrape(request.headers, request.remote or "", LoopClock().now())
+        if rejection is None:
+            return await handler(request)
+        status, reason = rejection
+        headers = {"WWW-Authenticate": "Bearer"} if status == 401 else {}
+        return aiohttp.web.Response(status=status, text=f"{reason}\n", headers=headers)
+
+    routes = (
+        aiohttp.web.route(route.method, route.path, functools.partial(serve, route.handler)) for route in group.routes
+    )
+    return dataclasses.replace(group, routes=tuple(routes))

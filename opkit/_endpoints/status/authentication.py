@@ -13,18 +13,23 @@ import collections
 import hashlib
 import hmac
 import ipaddress
+import os
 import secrets
 import weakref
 from collections.abc import Awaitable, Callable, Collection, Mapping
 
 from opkit._core.bounded_dict import BoundedDict
 from opkit._endpoints.server.address import is_loopback
+from opkit._files import reader
+from opkit._logging import get_logger
 
 # The session lifetime in seconds.
 _SESSION_LIFETIME = 12 * 3600
 
 # The maximum number of sessions.
 _MAX_SESSIONS = 1000
+
+logger = get_logger("opkit.http")
 
 
 class Sessions:
@@ -192,3 +197,37 @@ def _host(header: str) -> str:
     if header.startswith("["):
         return header[1:].partition("]")[0]
     return header.partition(":")[0]
+
+
+def read_token(file: str) -> str:
+    """Return the token in a file. Raises `ValueError` if there is none."""
+    try:
+        token = reader.read_token(file)
+    except OSError as error:
+        raise ValueError(f"cannot read the token from {file}: {error.strerror}") from error
+    if not token:
+        raise ValueError(f"the file {file} contains no token")
+    return token
+
+
+class TokenFile:
+    """Accept only the token that a file has at the time of the request."""
+
+    def __init__(self, file: str) -> None:
+        """Read the file. Raises `ValueError` if it has no token."""
+        self._file = file
+        self._first_token = read_token(file)
+        self._can_reread = os.path.isfile(file)  # unlike a pipe
+        self._is_broken = False
+
+    async def __call__(self, token: str, now: float) -> Rejection | None:
+        """Return the reason to reject a token, or `None` if it is valid."""
+        try:
+            expected = read_token(self._file) if self._can_reread else self._first_token
+        except ValueError as error:
+            if not self._is_broken:
+                logger.warning("Rejecting all tokens until the token file is restored: %s", error)
+            self._is_broken = True
+            return 500, "cannot read the token file; see the operator's log"
+        self._is_broken = False
+        return await static_token_check(expected)(token, now)

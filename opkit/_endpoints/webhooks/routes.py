@@ -5,11 +5,15 @@ Reviews can contain Secrets, so no error response or log record quotes a request
 """
 
 import asyncio
+import contextlib
 import functools
 import json
 import math
 import re
+import socket
+import ssl
 import traceback
+from collections.abc import AsyncIterator, Callable, Sequence
 from typing import Any
 
 import aiohttp.http
@@ -17,6 +21,8 @@ import aiohttp.web
 
 from opkit._core.api.body import serialize
 from opkit._core.counters import WebhookCounters
+from opkit._endpoints.server import listeners
+from opkit._endpoints.server.address import Address
 from opkit._endpoints.server.routes import RouteGroup
 from opkit._logging import get_logger
 from opkit._runtime.webhooks.reviews import MalformedReview
@@ -35,6 +41,15 @@ _HEADERS = {"Content-Type": _JSON}
 
 _UNITS = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0}
 _DURATION_PART = r"([0-9]{1,9}(?:\.[0-9]{1,9})?)(ms|s|m|h)"
+
+SHUTDOWN_DELAY = 5.0
+"""The seconds for which a stopping operator still serves, so that its Service has time to drop the pod."""
+
+# Seconds for the requests in progress when the listener closes.
+_DRAIN_TIMEOUT = 5.0
+
+Tls = Callable[[], contextlib.AbstractAsyncContextManager[ssl.SSLContext]]
+"""A function that provides a TLS context, and keeps its certificate current. It is called after the login."""
 
 
 class _Rejected(Exception):
@@ -167,3 +182,35 @@ def _decode(body: bytes) -> Any:
         return _parse_json(body.decode())
     except ValueError:
         raise _Rejected(400, "the body is not valid JSON in UTF-8") from None
+
+
+@contextlib.asynccontextmanager
+async def serving(
+    operator: Operator, address: Address, sockets: Sequence[socket.socket], tls: Tls, shutdown_delay: float
+) -> AsyncIterator[None]:
+    """
+    Serve the webhooks of an operator that runs within the block, on listening sockets that the caller closes.
+
+    The port is bound early, to report a conflict. Connections are accepted only while handlers can be called, because
+    with `--processes` all children share the socket, and a starting one must leave them to the others.
+    """
+    host, group = operator._internals.webhooks, route_group(operator)
+    assert host is not None
+    async with contextlib.AsyncExitStack() as stack:
+
+        async def start() -> None:
+            context = await stack.enter_async_context(tls())
+            runner = await stack.enter_async_context(listeners.serving([group], _DRAIN_TIMEOUT))
+            for one in sockets:
+                await aiohttp.web.SockSite(runner, one, ssl_context=context, backlog=listeners.BACKLOG).start()
+            logger.info("Serving %s at %s.", group.name, address._replace(port=sockets[0].getsockname()[1]))
+            host.listener_problem, host.shutdown_delay = None, shutdown_delay
+
+        async def stop() -> None:
+            host.listener_problem = "the webhook listener is closed"
+            await stack.aclose()
+
+        host.has_listener, host.listener_problem = True, "waiting for the webhook certificate"
+        host.before_watching.append(start)
+        host.before_closing.append(stop)
+        yield

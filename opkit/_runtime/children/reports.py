@@ -23,7 +23,7 @@ from opkit._logging import get_logger
 from opkit._runtime.children.decisions import PruneAction, WriteAction
 from opkit._runtime.children.marks import RELEASED, Marks, Relation
 from opkit._runtime.children.ownership import Ownership
-from opkit._runtime.resource.foreign_finalizers import edit_command
+from opkit._runtime.resource.undeclared_finalizers import edit_command
 from opkit._runtime.writer.rejections import causes_of
 from opkit.errors import AlreadyOwned, ApiError
 

@@ -1,18 +1,20 @@
 """Warn about a handler that loses status data: by assigning a partial model, or by editing its own copy."""
 
+import contextlib
+import inspect
 import json
-from collections.abc import Iterator
+import typing
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 from opkit._core.api.body import Raw
 from opkit._core.api.patch_fields import value_at
 from opkit._core.api.patches import merged, would_change
 from opkit._core.safe_text import escape_line
-from opkit._crd.objects import as_json
+from opkit._crd.objects import Object, as_json, is_model
 from opkit._logging import get_logger
-from opkit._registry.plan.parts import Handler
+from opkit._registry.plan.parts import Handler, globals_of
 from opkit._runtime.handlers.run import Run, status_snapshot
-from opkit._runtime.handlers.status_classes import status_classes
 from opkit._runtime.writer.own_writes import as_known
 lazy from opkit._crd.erased_fields import erased_by_defaults, model_of_dump
 
@@ -114,3 +116,31 @@ def _differences(before: Any, after: Any, path: Path = ()) -> Iterator[Path]:
             yield from _differences(before.get(key), after.get(key), (*path, key))
     elif before != after:
         yield path
+
+
+def status_classes(handler: Handler) -> list[type]:
+    """Return the status class of a handler's resource and parameters, or else the models in the handler's scope."""
+    declared = [handler.resource_class, *(argument.cls for argument in handler.typed)]
+    declared += [argument.type for argument in handler.typed if argument.part == "status"]
+    return _models(declared) or _models(list(_in_scope(handler.function)))
+
+
+def _in_scope(function: Any) -> Iterator[type]:
+    values = list(globals_of(function).values())
+    for cell in getattr(inspect.unwrap(function), "__closure__", None) or ():
+        with contextlib.suppress(ValueError):  # not assigned yet
+            values.append(cell.cell_contents)
+    return (value for value in values if isinstance(value, type))
+
+
+def _models(annotations: Sequence[Any]) -> list[type]:
+    """Return the models in annotations such as `Status | None`, and the status models of resource classes."""
+    found: list[type] = []
+    for annotation in annotations:
+        if is_model(annotation):
+            found.append(annotation)
+        elif isinstance(annotation, type) and issubclass(annotation, Object):
+            found += _models([part.form for name, part in annotation.__opkit_parts__.items() if name == "status"])
+        else:
+            found += _models(typing.get_args(annotation))
+    return list(dict.fromkeys(found))

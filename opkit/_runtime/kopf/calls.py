@@ -12,9 +12,8 @@ from opkit._core.reconcile.report import Call, Outcome
 from opkit._core.timing.clock import Clock
 from opkit._leaderelection.leader_state import LeaderState
 from opkit._registry.plan.parts import KopfHandler
-from opkit._runtime.kopf.executor import has_progress
 from opkit._runtime.kopf.finalizers import FinalizerGuard
-from opkit._runtime.kopf.tasks import Tasks, adopting
+from opkit._runtime.kopf.tasks import Tasks, adopting, has_progress
 from opkit._runtime.observers.observer import Observer
 from opkit._runtime.threads import ExecutorCalls, Threads
 

@@ -31,11 +31,10 @@ from opkit._registry.plan.parts import KopfHandler
 from opkit._registry.registry import Registry
 from opkit._runtime.kopf import conflicts
 from opkit._runtime.kopf.calls import CONTROLLER, Calls
-from opkit._runtime.kopf.executor import CancellingExecutor
 from opkit._runtime.kopf.finalizers import FinalizerGuard, ServedResources
 from opkit._runtime.kopf.objects import KopfObjects, own_resource
 from opkit._runtime.kopf.reactor import Reactor
-from opkit._runtime.kopf.tasks import install_task_factory
+from opkit._runtime.kopf.tasks import CancellingExecutor, install_task_factory
 from opkit.errors import RestartRequired, StartupError, describe
 
 logger = get_logger("opkit.operator")

@@ -19,12 +19,10 @@ from opkit._client.transport.kopf_hosted_session import HostedSession
 from opkit._core.api.body import Raw
 from opkit._leaderelection.leader_state import LeaderState
 from opkit._runtime.kopf.calls import Calls
-from opkit._runtime.kopf.executor import CancellingExecutor, has_progress
 from opkit._runtime.kopf.finalizers import FinalizerGuard, may_remove_finalizer
-from opkit._runtime.kopf.forbidden_namespaces import retry_if_forbidden
-from opkit._runtime.kopf.missed_deletions import MISSED, KnownObjects
 from opkit._runtime.kopf.objects import KopfObjects
-from opkit._runtime.kopf.tasks import Tasks, adopting
+from opkit._runtime.kopf.tasks import CancellingExecutor, Tasks, adopting, has_progress
+from opkit._runtime.kopf.watches import MISSED, KnownObjects, retry_if_forbidden
 from opkit.errors import Forbidden
 
 # Seconds to wait for cancelled tasks at a time.

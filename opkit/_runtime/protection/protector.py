@@ -27,9 +27,8 @@ from opkit._logging import get_logger
 from opkit._runtime.cache.informer import Informer
 from opkit._runtime.cache.progress import Scope, version_number
 from opkit._runtime.protection import in_use_marks
-from opkit._runtime.protection.cycles import Cycles
 from opkit._runtime.protection.listed_usage import ListedUsage, waits_only_for_dependents
-from opkit._runtime.protection.usage_graph import Node
+from opkit._runtime.protection.usage_graph import Cycles, Node
 from opkit._runtime.protection.wait_reports import WaitReports
 from opkit._runtime.resource.lost_role import LostRoles
 from opkit._runtime.sources.references import ReferenceIndex

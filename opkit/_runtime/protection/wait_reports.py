@@ -9,7 +9,7 @@ from opkit._core.bounded_dict import BoundedDict
 from opkit._logging import get_logger
 from opkit._runtime.protection.usage_graph import Node, in_use_finalizers
 from opkit._runtime.recorder.recorder import EventRecorder, event
-from opkit._runtime.resource.foreign_finalizers import edit_command
+from opkit._runtime.resource.undeclared_finalizers import edit_command
 
 logger = get_logger("opkit.finalizers")
 

@@ -16,7 +16,7 @@ from opkit._registry.plan.parts import Finalizer
 from opkit._runtime.cache.predicates import FilterEvaluator
 from opkit._runtime.cache.store import Store
 from opkit._runtime.cache.view import View
-from opkit._runtime.resource.foreign_finalizers import attached_by
+from opkit._runtime.resource.undeclared_finalizers import attached_by
 from opkit._runtime.writer import finalizer_list
 from opkit._runtime.writer.field_managers import is_selector_manager, managers_of_finalizer
 from opkit._runtime.writer.writer import ObjectGone, Writer

@@ -1,15 +1,15 @@
-"""Track the finalizers that have this operator's domain but no handler, as after one was renamed."""
+"""Track and explain the finalizers that resemble this operator's, but that it must not remove."""
 
 import collections
 import itertools
-from collections.abc import Iterator
+from collections.abc import Collection, Iterable, Iterator
 
-from opkit._core.api.body import Raw, finalizers, identity, is_deleting, reference
+from opkit._core.api.body import Raw, finalizers, identity, is_deleting, metadata, reference
 from opkit._core.api.children import CHILDREN_FINALIZER
 from opkit._core.api.marks import OWNER_LABEL
 from opkit._core.api.resource import Resource
 from opkit._logging import get_logger
-from opkit._runtime.resource.foreign_finalizers import edit_command
+from opkit._runtime.writer.field_managers import managers_of_finalizer
 
 logger = get_logger("opkit.finalizers")
 
@@ -80,3 +80,33 @@ def describe(name: str, raw: Raw, resource: Resource) -> str:
         f"finalizer {name}, which this operator does not declare. {remedy}. If it is obsolete, and not another "
         f"controller's, remove it with: {edit_command(raw, resource)}"
     )
+
+
+def attached_by(managers: Collection[str], names: Iterable[str], raw: Raw, resource: Resource) -> list[str]:
+    """
+    Return the finalizers in `names` that one of the field managers in `managers` attached to an object.
+
+    Warn about the other ones if they block the object's deletion.
+    """
+    attached = []
+    for name in names:
+        if not managers_of_finalizer(raw, name).isdisjoint(managers):
+            attached.append(name)
+        elif is_deleting(raw):
+            logger.warning(
+                "The deletion of %s %s waits for the finalizer %s, which this operator leaves alone: it does not "
+                "select the object, and has no record of attaching the finalizer. "
+                "If no other deployment of the operator handles the "
+                "object, make it match a selector, or skip the cleanup and remove the finalizer with: %s",
+                resource.kind,
+                reference(raw),
+                name,
+                edit_command(raw, resource),
+            )
+    return attached
+
+
+def edit_command(raw: Raw, resource: Resource) -> str:
+    meta = metadata(raw)
+    namespace = f" -n {meta['namespace']}" if meta.get("namespace") else ""
+    return f"kubectl edit {resource.kind_name} {meta['name']}{namespace}"

@@ -1,9 +1,10 @@
-"""Name primary and secondary objects, and find the names in the result of a user's function."""
+"""Name primary and secondary objects, and find the names that a mapper or a references function returns."""
 
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, NamedTuple
 
-from opkit._core.api.body import Raw
+from opkit._core.api.body import Raw, metadata
+from opkit._core.api.resource import TrackedResource
 from opkit.errors import InvalidType
 
 Name = tuple[str | None, str]
@@ -14,6 +15,9 @@ Key = str | Name
 
 Relate = Callable[[Raw], Iterable[Key]]
 """A function that returns the primary objects of a secondary object."""
+
+# Stands for the secondary object's namespace. No real namespace has this name.
+_IMPLIED = "."
 
 
 class Lookup(NamedTuple):
@@ -46,3 +50,24 @@ def named(result: Any, namespace: str | None, *, namespaced: bool) -> Iterator[N
         raise InvalidType(
             f"the function must return names, or pairs of namespace and name, not a {type(result).__name__}"
         )
+
+
+class Mapper:
+    """Find the primary objects of a secondary object with an `@opkit.secondary` function."""
+
+    def __init__(self, call: Callable[[Raw], Any], primary: TrackedResource) -> None:
+        self._call = call
+        self._primary = primary
+        self._is_local: bool | None = None
+
+    def names(self, raw: Raw) -> Iterator[Name]:
+        """Yield the names of a secondary object's primary objects."""
+        own = metadata(raw).get("namespace")
+        for namespace, name in named(self._call(raw), own and _IMPLIED, namespaced=self._primary.current.namespaced):
+            is_implied = namespace == _IMPLIED
+            self._is_local = is_implied and self._is_local is not False
+            yield (own if is_implied else namespace), name
+
+    def is_local(self) -> bool:
+        """Return whether the function has returned names, and never a namespace."""
+        return bool(self._is_local)

@@ -1,21 +1,28 @@
-"""Convert a custom object between API versions with the user's conversion functions."""
+"""Convert custom objects and admission requests between API versions, with the user's conversion functions."""
 
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
+
+import jsonpatch
+import jsonpointer
 
 from opkit._core.api.body import Body, Raw, metadata, serialize
 from opkit._core.api.health import OBSERVED_GENERATION
+from opkit._core.api.patches import same
 from opkit._core.api.resource import Resource
 from opkit._core.config.settings import Settings
 from opkit._crd.objects import Object, as_json
 from opkit._crd.write_back.payloads import restored_body
 from opkit._crd.write_back.readings import ObjectReadings
 from opkit._crd.write_back.snapshots import take_snapshot
-from opkit._registry.plan.parts import ConversionWebhook
+from opkit._registry.plan.parts import AdmissionWebhook, ConversionWebhook
 from opkit._runtime.handlers.invoker import Invoker
 from opkit._runtime.webhooks.arguments import WebhookSource
 
 _CHANGEABLE = ("labels", "annotations")
+
+Convert = Callable[[Raw, str], Awaitable[Raw]]
+"""A function that converts an object to an `apiVersion`."""
 
 
 async def convert(webhook: ConversionWebhook, raw: Raw, api_version: str, settings: Settings, invoker: Invoker) -> Raw:
@@ -72,3 +79,30 @@ def _completed(result: Any, raw: Raw, api_version: str, name: str, readings: Obj
     body |= {"apiVersion": api_version, "kind": raw.get("kind"), "metadata": meta}
     serialize(body)  # raises here, where the error can name the object
     return body
+
+
+def is_skewed(webhook: AdmissionWebhook, request: Raw) -> bool:
+    """
+    Return whether a request has objects of the webhook's resource in another version.
+
+    That happens while a rolling update moves a handler to a new version. A renamed field would then escape validation.
+    """
+    has_whole_object = webhook.subresource in (None, "status")
+    return has_whole_object and webhook.resource.version not in (None, request["resource"]["version"])
+
+
+async def converted_request(request: Raw, version: str, convert: Convert) -> Raw:
+    """Return a request with its objects in another version."""
+    api_version = f"{request['resource'].get('group') or ''}/{version}".lstrip("/")
+    objects = {key: await convert(request[key], api_version) for key in ("object", "oldObject") if request.get(key)}
+    return {**request, **objects, "resource": {**request["resource"], "version": version}}
+
+
+async def converted_patch(operations: list[Raw], converted: Raw, sent: Raw, convert: Convert) -> list[Raw]:
+    """Translate a JSON patch of the object `converted` into one of the object that the API server has sent."""
+    result = await convert(jsonpatch.apply_patch(converted, operations), sent["apiVersion"])
+    paths = {key: f"/{jsonpointer.escape(key)}" for key in sent | result if not same(sent.get(key), result.get(key))}
+    return [
+        {"op": "add", "path": path, "value": result[key]} if key in result else {"op": "remove", "path": path}
+        for key, path in paths.items()
+    ]

@@ -24,9 +24,9 @@ from opkit._registry.plan.parts import AdmissionWebhook, ConversionWebhook
 from opkit._registry.plan.plan import Plan
 from opkit._registry.predicates.kopf_state import KopfState
 from opkit._runtime.handlers.invoker import Invoker
-from opkit._runtime.webhooks import admission, conversion, deletion, reviews, version_skew
+from opkit._runtime.webhooks import admission, conversion, deletion, reviews
 from opkit._runtime.webhooks.arguments import AdmissionSource
-from opkit._runtime.webhooks.mistakes import find_mistake
+from opkit._runtime.webhooks.mutation import find_mistake
 from opkit._runtime.webhooks.redaction import redacted_traceback
 from opkit._runtime.writer.writer import Writer
 from opkit.errors import Denied, errors_in
@@ -129,8 +129,8 @@ class WebhookHost:
             async with asyncio.timeout(limit) as deadline:
                 parts = await self.wait_until_ready()
                 own, convert = request, functools.partial(self._convert_one, parts, request["resource"])
-                if version_skew.is_skewed(webhook, request):
-                    own = await version_skew.converted_request(request, str(webhook.resource.version), convert)
+                if conversion.is_skewed(webhook, request):
+                    own = await conversion.converted_request(request, str(webhook.resource.version), convert)
                 source = AdmissionSource(webhook, own, parts.settings, parts.cluster, parts.writer)
                 try:
                     operations = await admission.admit(webhook, source, parts.invoker)
@@ -147,7 +147,7 @@ class WebhookHost:
                     if webhook.kind == "mutate" and (mistake := await find_mistake(source, operations)):
                         self.on_mistake(mistake)
                     if operations and own is not request:
-                        operations = await version_skew.converted_patch(
+                        operations = await conversion.converted_patch(
                             operations, source.raw, request["object"], convert
                         )
                     response = admission.allowed(operations)

@@ -1,9 +1,6 @@
-"""
-Find the objects that have disappeared without a watch event, for which kopf would run daemons and timers forever.
+"""Keep kopf working when a watch is forbidden, or misses a deletion."""
 
-That happens if an object is deleted by force while its watch is down, or after kopf has dropped its CRD or namespace.
-"""
-
+import asyncio
 import contextlib
 from collections.abc import AsyncGenerator
 from typing import Any
@@ -12,15 +9,21 @@ import kopf
 
 from opkit._client.transport import kopf_adapter
 from opkit._core.api.body import Raw, metadata
+from opkit._logging import get_logger
 
 MISSED = "MISSED"
-"""The type of the event that reports such an object. It has only the object's name, namespace and UID."""
+"""The type of the event that reports an object that went without an event, by its name, namespace and UID."""
 
 _Scope = tuple[str, str, str | None]
 """The group, plural and namespace of a watch. It has no version, because kopf keeps its state across versions."""
 
 _Key = tuple[str | None, str | None, str | None]
 _KEY_FIELDS = ("uid", "namespace", "name")
+
+logger = get_logger("opkit.operator")
+
+# Seconds until kopf lists again, after its own retries have failed.
+_RETRY_DELAY = 30.0
 
 
 class KnownObjects:
@@ -56,3 +59,18 @@ class KnownObjects:
 
 def _body(key: _Key) -> Raw:
     return {"metadata": dict(zip(_KEY_FIELDS, key, strict=True))}
+
+
+async def retry_if_forbidden(
+    events: AsyncGenerator[Any], resource: kopf.Resource, namespace: str | None
+) -> AsyncGenerator[Any]:
+    """Yield the events of one list and its watch. After a 403 in a namespace, end as if the watch had expired."""
+    try:
+        async with contextlib.aclosing(events):
+            async for event in events:
+                yield event
+    except kopf_adapter.API_ERRORS as error:
+        if namespace is None or getattr(error, "status", None) != 403:
+            raise
+        logger.warning("kopf can't watch %s in the namespace %s, and will retry: %s", resource, namespace, error)
+        await asyncio.sleep(_RETRY_DELAY)
