@@ -110,7 +110,6 @@ def note_report(report: Report) -> None:
 
 
 def object_attributes(api_version: object, kind: object, meta: Mapping[str, Any]) -> Attributes:
-    """Return the attributes that identify an object with this metadata."""
     fields = {"api_version": api_version, "kind": kind, **{key: meta.get(key) for key in ("namespace", "name", "uid")}}
     return {f"opkit.object.{key}": value for key, value in fields.items() if value and isinstance(value, str)}
 

@@ -75,7 +75,6 @@ class ChildProcess:
             self._process.terminate()
 
     def kill(self) -> None:
-        """Kill the process and its subprocesses."""
         with contextlib.suppress(ProcessLookupError, PermissionError):
             os.killpg(self._process.pid, signal.SIGKILL)
 

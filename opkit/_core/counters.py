@@ -169,8 +169,6 @@ def _no_calls() -> list[float]:
 
 
 class ResourceCounters:
-    """Count the lists and watch failures of one resource."""
-
     __slots__ = ("failures", "lists")
 
     def __init__(self) -> None:
@@ -268,13 +266,11 @@ class Counters:
         """The counters of each webhook that is served over HTTP, by URL path."""
 
     def controller(self, name: str, handler: str) -> ControllerCounters:
-        """Return the counters of a controller, creating them if needed."""
         if (stats := self.controllers.get(name)) is None:
             stats = self.controllers[name] = ControllerCounters(name, handler)
         return stats
 
     def resource(self, name: str) -> ResourceCounters:
-        """Return the counters of a resource, creating them if needed."""
         if (stats := self.resources.get(name)) is None:
             stats = self.resources[name] = ResourceCounters()
         return stats

@@ -59,8 +59,6 @@ def _fnv(text: str) -> int:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class ShardMember:
-    """Describe one replica in the shard map."""
-
     process: str
     """The holder identity in the replica's Lease, which changes when the replica restarts under the same name."""
     serves: frozenset[str] = frozenset()

@@ -163,11 +163,9 @@ def _time_text(time: datetime.datetime, cls: type, name: str) -> str:
 
 @functools.lru_cache(maxsize=1024)
 def _attributes(cls: type[pydantic.BaseModel]) -> dict[str, str]:
-    """Return the attribute names of a model's fields, by JSON name."""
     return {field.serialization_alias or name: name for name, field in cls.model_fields.items()}
 
 
 @functools.lru_cache(maxsize=1024)
 def _binary_attributes(cls: type) -> list[str]:
-    """Return the attribute names of a model's fields that hold base64."""
     return [name for name, annotation in getattr(cls, "openapi_types", {}).items() if "bytes" in annotation]

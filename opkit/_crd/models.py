@@ -80,12 +80,10 @@ def _is_strict(type_: Any) -> bool:
 
 
 def default_factories(type_: Any) -> list[Callable[..., Any]]:
-    """Return the default factories of all fields of a type, at any depth."""
     return [one["default_factory"] for one in _schemas(adapter(type_).core_schema) if "default_factory" in one]
 
 
 def _schemas(schema: Any) -> Iterator[dict[str, Any]]:
-    """Yield a pydantic core schema and all nested schemas."""
     if isinstance(schema, dict):
         # The other dicts map names of fields to schemas, and a field may have any name.
         if is_schema := isinstance(schema.get("type"), str):

@@ -23,6 +23,5 @@ def as_placeholder(crd: Raw) -> Raw:
 
 
 def is_placeholder(crd: Raw) -> bool:
-    """Return whether a CRD has the mark of `as_placeholder`."""
     annotations = crd["metadata"].get("annotations")
     return isinstance(annotations, dict) and annotations.get(_APPROVAL) == _UNAPPROVED

@@ -39,8 +39,6 @@ _MAX_NAMES = 5
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class LivenessCheck:
-    """Store the result of one liveness check."""
-
     name: str
     ok: bool
     detail: str = ""
@@ -71,8 +69,6 @@ def check(operator: Operator, clock: Clock, lag: float) -> list[LivenessCheck]:
 
 
 class Phase(enum.StrEnum):
-    """Name the phases of an operator's lifecycle."""
-
     STARTING = "starting"
     """Startup or login handlers are running, or no replica is the leader yet."""
     LISTING = "listing"
@@ -87,8 +83,6 @@ class Phase(enum.StrEnum):
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Readiness:
-    """Store an operator's phase and the reason for it."""
-
     phase: Phase
     reason: str
     serves_webhooks: bool = False

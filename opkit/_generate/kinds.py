@@ -35,7 +35,6 @@ class RbacKind:
 
     @property
     def is_builtin(self) -> bool:
-        """Return whether the resource is part of Kubernetes."""
         return not self.is_external and self.definition is None
 
     @property
@@ -150,7 +149,6 @@ def kind_of(crd: Raw, *, is_external: bool = False) -> RbacKind:
 
 
 def kinds_in_files(crds: Iterable[tuple[Path, Raw]], warn: Warn) -> Iterator[RbacKind]:
-    """Yield the resources that CRDs define. Each CRD is given with its file."""
     for file, crd in crds:
         # A kustomize patch of a CRD has no names, and says nothing about the kind.
         is_complete = isinstance(crd.get("spec"), dict) and "names" in crd["spec"]

@@ -28,7 +28,6 @@ def with_tree(entry: Raw, tree: Raw) -> Raw:
 
 
 def field(name: str) -> str:
-    """Return the step to a field."""
     return f"{FIELD_PREFIX}{name}"
 
 
@@ -44,7 +43,6 @@ def item_step(item: Any, key_names: Collection[str] = ()) -> str:
 
 
 def is_field(step: str) -> bool:
-    """Return whether a step leads to a field, as opposed to a list item."""
     return step.startswith(FIELD_PREFIX)
 
 

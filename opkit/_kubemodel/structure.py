@@ -142,8 +142,6 @@ def stored(value: Any) -> Any:
 
 
 class SchemaValue(NamedTuple):
-    """Store a value with its path and schema node."""
-
     path: str
     value: Any
     structure: SchemaNode

@@ -109,7 +109,6 @@ def named(name: str) -> Type:
 
 
 def struct_fields(type: str) -> Mapping[str, Field]:
-    """Return the fields of a struct by name, or none for any other type."""
     return named(type).fields if type in _lines() else {}
 
 

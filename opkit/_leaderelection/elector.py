@@ -28,8 +28,6 @@ _JITTER = 0.2
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class ElectionTimings:
-    """Store the timing settings of an election, in seconds."""
-
     duration: float = 15.0
     """The lease duration: no other replica takes over until this long after a renewal."""
     deadline: float = 10.0

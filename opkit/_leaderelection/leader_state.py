@@ -144,7 +144,6 @@ class LeaderState:
         self.check(_period_of_call.get())
 
     async def wait(self) -> None:
-        """Wait until this process is the leader."""
         await self._works.wait()
         while not self.is_held:
             # The process was suspended, and the election is about to report the outcome.
@@ -170,7 +169,6 @@ class LeaderState:
         self.period = Period()
 
     def gain(self, epoch: int = 0, fencing_token: int | None = None) -> None:
-        """Record that this process became the leader in an election's `epoch`."""
         self.epoch = epoch
         self.fencing_token = fencing_token
         self._stats.transitions += 1

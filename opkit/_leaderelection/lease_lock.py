@@ -93,7 +93,6 @@ class LeaseOwnership:
         self._unconfirmed.clear()
 
     def lose(self) -> None:
-        """Record that this process no longer holds the Lease."""
         self.record, self.valid_until, self.recreate_until = None, NEVER, NEVER
         self.forget()
 

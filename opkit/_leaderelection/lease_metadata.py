@@ -89,7 +89,6 @@ def version_of(body: Raw) -> int | None:
 
 
 def empty_lease(name: str, namespace: str) -> Raw:
-    """Return a Lease body without a spec."""
     return {
         "apiVersion": "coordination.k8s.io/v1",
         "kind": "Lease",

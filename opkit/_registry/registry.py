@@ -43,7 +43,6 @@ class Registry:
 
     @property
     def mistakes(self) -> tuple[Mistake, ...]:
-        """Return the invalid decorator calls."""
         return tuple(self._mistakes)
 
     def add(self, declaration: Declaration) -> None:

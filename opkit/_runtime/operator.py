@@ -607,5 +607,4 @@ class Operator:
 
     @property
     def served(self) -> list[Resource]:
-        """Return the resources that the operator currently watches."""
         return [served.resource for served in self._watches or () if served.stores or not served.is_dynamic]

@@ -350,7 +350,6 @@ class QueueClient:
         self._leader_state.claims[uid] = Period(self._leader_state.period)
 
     def end_run(self, uid: str) -> None:
-        """Forget the period of a finished run."""
         self._leader_state.claims.pop(uid, None)
 
     def end(self, hold: Claim, again: Entry | None) -> None:

@@ -56,7 +56,6 @@ class WebhookClient:
         self._folder = kubeconfig.parent
 
     def register(self, registration: Raw | None) -> None:
-        """Replace the webhooks that the server calls."""
         install(self._store.webhooks, registration, self._call)
 
     async def wait_until_served(self) -> None:

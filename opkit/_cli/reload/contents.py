@@ -103,7 +103,6 @@ class ManifestApplier:
                 self._applied[_key(body)] = body
 
     async def aclose(self) -> None:
-        """Stop applying manifests."""
         if self._applying is not None:
             self._applying.cancel()
             await asyncio.wait({self._applying})

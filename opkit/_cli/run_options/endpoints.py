@@ -60,8 +60,6 @@ class RouteProvider(Protocol):
 
 
 class OperatorRoutes:
-    """Provide the HTTP routes of an operator that runs in this process."""
-
     def __init__(self, operator: Operator) -> None:
         self._operator = operator
 

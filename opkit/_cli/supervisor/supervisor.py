@@ -120,7 +120,6 @@ class Supervisor:
             self._end(signal.SIGKILL)
 
     def stop(self) -> None:
-        """Stop all children gracefully."""
         self._stopping.set()
         self._end(signal.SIGTERM)
 

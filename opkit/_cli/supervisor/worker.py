@@ -74,7 +74,6 @@ class WorkerInfo:
 
     @property
     def lock(self) -> LogLock:
-        """Return the lock to hold while writing a log record."""
         return LogLock(self.log_lock)
 
     def settings(self) -> Settings:

@@ -51,13 +51,11 @@ def reference_to(raw: Raw, uid: str) -> Raw | None:
 
 
 def qualified_kind(raw: Raw) -> str:
-    """Return the kind and the API group of an object, as in `Deployment.apps`."""
     group = str(raw.get("apiVersion")).rpartition("/")[0]
     return f"{raw.get('kind')}.{group}".removesuffix(".")
 
 
 def has_same_name(one: Raw, other: Raw) -> bool:
-    """Return whether two owner references have the same API group, kind and name."""
     if one == other:
         return True
     keys = {(str(ref.get("apiVersion")).rpartition("/")[0], ref.get("kind"), ref.get("name")) for ref in (one, other)}
@@ -65,7 +63,6 @@ def has_same_name(one: Raw, other: Raw) -> bool:
 
 
 def already_owned(child: Raw, controller: Raw, cls: type[AlreadyOwned] = AlreadyOwned) -> AlreadyOwned:
-    """Return the error for a child that another object controls."""
     return cls(
         f"{child.get('kind')} {reference(child)} is controlled by {controller.get('kind')} {controller.get('name')}; "
         "give the child another name, or remove that owner reference",

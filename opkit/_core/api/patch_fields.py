@@ -19,7 +19,6 @@ def fields_of(patch: Raw, prefix: Path = ()) -> Iterator[tuple[Path, Any]]:
 
 
 def patch_of(fields: Fields) -> Raw:
-    """Return the merge patch that writes these fields."""
     patch: Raw = {}
     for (*parents, name), value in fields.items():
         parent = patch
@@ -34,7 +33,6 @@ def without(patch: Raw, paths: Collection[Path]) -> Raw:
 
 
 def value_at(body: Any, path: Iterable[str]) -> Any:
-    """Return the value of a field, or `None` if it is absent."""
     for key in path:
         body = body.get(key) if isinstance(body, dict) else None
     return body

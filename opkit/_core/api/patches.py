@@ -36,7 +36,6 @@ def combined(first: Any, second: Any) -> Any:
 
 
 def would_change(body: Any, patch: Any) -> bool:
-    """Return whether a merge patch would change the body."""
     if not isinstance(patch, dict):
         return not same(body, patch)
     if not isinstance(body, dict):

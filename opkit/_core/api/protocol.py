@@ -163,7 +163,6 @@ class Topology:
         return cls(resources, frozenset(namespaces), claims, reasons, frozenset(answered), errors, complete_patterns)
 
     def resource_for(self, selector: ResourceSelector) -> Resource | None:
-        """Return the resource that a selector resolves to, or `None`."""
         if self.claims:
             return self.claims.get(selector)
         found = selector.select(self.resources)
@@ -218,8 +217,6 @@ class Lookups:
 
 
 class ApiRequest(NamedTuple):
-    """Describe one API request for an object or a collection."""
-
     verb: str
     """An RBAC verb, or `apply` for a server-side apply."""
     resource: Resource

@@ -78,7 +78,6 @@ class WatchOptions(NamedTuple):
 
     @classmethod
     def of(cls, scope: WatchScope) -> WatchOptions:
-        """Return the options of a list or watch request."""
         return cls(scope.label_selector, scope.field_selector, scope.metadata_only)
 
     def selects(self, raw: Raw) -> bool:

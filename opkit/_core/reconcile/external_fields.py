@@ -23,5 +23,4 @@ class ExternalFields:
         return self.is_incomplete or bool(self.names)
 
     def holds_id(self, raw: Mapping[str, Any], field: str) -> bool:
-        """Return whether a status field is known to hold an ID."""
         return field in self.names or stored_record(raw, field) is not None

@@ -65,7 +65,6 @@ class RateLimit:
         self._last = float("-inf")
 
     def passes(self, now: float) -> bool:
-        """Return whether the action is allowed now, and record it if so."""
         since = now - self._last
         if since < self._interval:
             return False
@@ -96,7 +95,6 @@ class TokenBucket:
         self._tokens = max(0.0, self._tokens - 1.0)
 
     def try_take(self, now: float) -> bool:
-        """Take a token if one is available, and return whether it was."""
         if self.wait(now):
             return False
         self.take(now)

@@ -278,7 +278,6 @@ def _corrected(found: JsonSchema, cls: Any) -> JsonSchema:
 
 
 def _library_field(found: JsonSchema, field: Field | None) -> JsonSchema:
-    """Return the schema of a field, given its Go field if that is known."""
     if field is None:
         return found
     if (typed := _go_schema(field.type)) is not None:

@@ -55,7 +55,6 @@ class Origin:
 
     @functools.cached_property
     def items(self) -> list[Origin]:
-        """Return the origins of the list items whose stored item is known."""
         if not self.holds(list):
             return []
         snapshots = self.snapshot.items(self.read)

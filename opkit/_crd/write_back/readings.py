@@ -32,8 +32,6 @@ class Reading:
 
 
 class ObjectReadings(list[Reading]):
-    """List the readings of one object, oldest first."""
-
     is_foreign = False
     """Whether the handler has named the object's kind with a class that has `crd=False`."""
     is_patched = False
@@ -44,8 +42,6 @@ class ObjectReadings(list[Reading]):
 
 
 class Readings(dict[tuple[Any, ...], ObjectReadings]):
-    """Hold the readings of one handler call, by object."""
-
     is_closed = False
     """Whether the call has ended. A task that it has started may keep reading forever."""
 

@@ -25,7 +25,6 @@ class Snapshot(NamedTuple):
     """Snapshots, or scalars in their place."""
 
     def fields(self, dumped: Raw) -> dict[str, Snapshot]:
-        """Return the snapshot of each field in the value's JSON."""
         children = self.children if isinstance(self.children, dict) else {}
         if not (dumped.keys() <= children.keys() or is_pydantic(self.value)):
             # The keys have aliases, or are not strings, but keep their order.
@@ -75,7 +74,6 @@ def take_snapshot(value: Any, *, numbers_models: bool = False) -> Snapshot:
 
 
 def is_pydantic(value: Any) -> bool:
-    """Return whether a value is a pydantic model, without importing pydantic."""
     return hasattr(value, "__pydantic_fields_set__")
 
 
@@ -119,7 +117,6 @@ def leaves(value: Any) -> Leaves:
 
 
 def walk_leaves(value: Any, path: Path = ()) -> Iterator[tuple[Path, Any]]:
-    """Yield the path and the value of each leaf."""
     if isinstance(value, dict | list):
         entries = value.items() if isinstance(value, dict) else enumerate(value)
         found = [leaf for key, child in entries if child is not None for leaf in walk_leaves(child, (*path, key))]

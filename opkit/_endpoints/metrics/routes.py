@@ -35,8 +35,6 @@ def route_group(operator: Operator) -> RouteGroup:
 
 
 class MetricsHandler:
-    """Render the metrics of one operator."""
-
     def __init__(self, operator: Operator) -> None:
         self._operator = operator
         self._rendering: asyncio.Task[bytes] | None = None

@@ -147,8 +147,6 @@ async def _serialize_page(rows: Sequence[object], rest: dict[str, object]) -> st
 
 
 class _Api:
-    """Handle the requests of the status API."""
-
     def __init__(self, state: StatusSource) -> None:
         self._state = state
         self._feed = EventStreams(state)

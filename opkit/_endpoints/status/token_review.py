@@ -111,16 +111,12 @@ async def _create_review(cluster: ClusterApi, kind: Resource, spec: dict[str, An
 
 @dataclasses.dataclass(slots=True, eq=False)
 class _CachedReview:
-    """Store the cached TokenReview result for one token, and when it expires."""
-
     refusal: Rejection | None = None
     until: float | None = None
     lock: asyncio.Lock = dataclasses.field(default_factory=asyncio.Lock)
 
 
 class ReviewCache:
-    """Cache the results of token reviews."""
-
     def __init__(self, review: Review) -> None:
         self._review = review
         self._slots = asyncio.Semaphore(_MAX_CONCURRENT)

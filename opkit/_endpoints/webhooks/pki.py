@@ -29,8 +29,6 @@ _PEM = serialization.Encoding.PEM
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class KeyPair:
-    """Store a certificate and its private key."""
-
     certificate: x509.Certificate
     key: ec.EllipticCurvePrivateKey = dataclasses.field(repr=False, compare=False)
 

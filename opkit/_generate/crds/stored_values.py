@@ -33,7 +33,6 @@ def properties(schema: Schema) -> Mapping[str, Schema]:
 
 
 def required(schema: Schema) -> set[str]:
-    """Return the names of the fields that an object must have."""
     return {*(schema.get("required") or ()), *(("apiVersion", "kind") if schema.get(EMBEDDED) else ())}
 
 
@@ -66,7 +65,6 @@ def items(schema: Schema) -> Schema:
 
 
 def default(schema: Schema | None) -> Any:
-    """Return the default of a field, or `None` if it has none."""
     return None if schema is None else schema.get("default")
 
 

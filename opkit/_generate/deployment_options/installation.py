@@ -88,7 +88,6 @@ class Installation:
 
     @property
     def has_default_image(self) -> bool:
-        """Return whether the image is the one that the operator gets without `--image`."""
         return self.image == f"{self.name}:latest"
 
     @property
@@ -170,7 +169,6 @@ class Installation:
 
     @property
     def metrics_service(self) -> str:
-        """Return the name of the Service for Prometheus."""
         return self.name
 
     @property
@@ -179,7 +177,6 @@ class Installation:
 
     @property
     def effective_lease_namespace(self) -> str:
-        """Return the namespace of the leader election Leases."""
         return self.value(LEASE_NAMESPACE) or self.namespace
 
     @property

@@ -102,7 +102,6 @@ class Option:
                 raise click.UsageError(f"--{self.key} {item!r} {problem}")
 
     def arguments(self, value: Any) -> list[str]:
-        """Return the command-line arguments for a value."""
         return [f"--{self.key}" if item is True else f"--{self.key}={item}" for item in _items(value)]
 
     def parse(self, texts: list[str]) -> Any:

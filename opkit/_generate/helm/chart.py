@@ -102,7 +102,6 @@ class Chart:
         return [self.target / name for name in found if bool(_CHECKSUM.search(self._text(name))) == edited]
 
     def generated_crds(self) -> list[Path]:
-        """Return the CRD templates that opkit has written."""
         names = (name for name in self._templates() if name.startswith(f"{CRDS}/"))
         return [self.target / name for name in names if not self._is_users(name)]
 

@@ -47,12 +47,10 @@ def variable(name: str) -> str:
 
 
 def documents(variants: Variants) -> str:
-    """Return the template for variants of a list of manifests."""
     return _finished(_documents(variants))
 
 
 def sequence(variants: Variants) -> str:
-    """Return the template for variants of a list."""
     return _finished(_sequence(variants))
 
 

@@ -175,7 +175,6 @@ def _switchable(name: str, text: str) -> str:
 
 
 def _with_variables(text: str) -> str:
-    """Return a template, preceded by the declarations of the variables that it uses."""
     used = {name: value for name, value in _VARIABLES.items() if re.search(rf'\{{\{{(?! ")[^{{}}]*\${name}\b', text)}
     return "".join(f"{{{{- ${name} := {value} }}}}\n" for name, value in used.items()) + text
 

@@ -36,11 +36,9 @@ class IgnoreRules:
 
     @classmethod
     def of(cls, context: Path) -> IgnoreRules:
-        """Read the rules of a build context."""
         return cls(read_optional(ignore_file(context)))
 
     def excludes(self, path: str) -> bool:
-        """Return whether a path is left out."""
         parts = path.split("/")
         return next((not pattern.is_exception for pattern in self._patterns if _matches(pattern.parts, parts)), False)
 

@@ -82,8 +82,6 @@ class BuildContext:
 
 
 class Image:
-    """Generate the Dockerfile for an operator's container image."""
-
     def __init__(self, source: BuildContext, plan: Plan, installation: Installation, opkit: OpkitSource | None) -> None:
         """Read the project's dependencies. `opkit` is the `--opkit-source` value, if given. Raises `OpkitError`."""
         project = Project(source.folder)

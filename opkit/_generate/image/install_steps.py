@@ -43,8 +43,6 @@ _FROM_REPORT = "import json; names = json.load(open('report.json'))['install'][0
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Contents:
-    """Describe what an image installs."""
-
     project: Project
     opkit: OpkitSource | None
     """Where opkit comes from; `None` if the project's dependencies include it."""
@@ -277,7 +275,6 @@ def _is_editable(project: Project) -> bool:
 
 
 def _build(project: Project, *command: str) -> Iterator[str]:
-    """Yield the instructions that run a command which builds the project."""
     if project.has_unlisted_modules:
         yield "# The project does not list its modules, and setuptools would reject a second one, or a directory."
         yield _run("sh", "-c", "printf '[options]\\npackage_dir = =.\\n' > .setuptools.cfg")

@@ -74,8 +74,6 @@ class Layout(enum.Enum):
 
 
 class Project:
-    """Describe the Python project in a build context."""
-
     def __init__(self, folder: Path) -> None:
         """Read the project's files. Raises `OpkitError`."""
         file = dependency_file(folder)
@@ -150,7 +148,6 @@ class Project:
 
     @property
     def has_src(self) -> bool:
-        """Return whether the project has code in the directory `src`."""
         return any((self.folder / "src").rglob("*.py"))
 
     @property
@@ -220,7 +217,6 @@ class Project:
         return variables
 
     def can_read(self, package: LockedPackage) -> bool:
-        """Return whether an image build can read the source of a locked package."""
         path = package.location
         if path == "." or not package.is_local:
             return True

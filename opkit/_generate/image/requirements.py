@@ -201,7 +201,6 @@ class LockedPackage:
 
     @property
     def is_local(self) -> bool:
-        """Return whether the package comes from a path."""
         return self.kind != "git" and bool(self.location) and "://" not in self.location
 
 

@@ -58,7 +58,6 @@ def foreign_files(folder: Path, files: Iterable[str]) -> list[Path]:
 
 
 def generated_crds(folder: Path) -> list[Path]:
-    """Return the CRD files that opkit has generated in `folder`."""
     return stale_files(folder, {}, Part.CRD)
 
 

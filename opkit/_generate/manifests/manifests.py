@@ -53,7 +53,6 @@ class Part(enum.StrEnum):
     ALL = "all"
 
     def includes(self, *parts: Part) -> bool:
-        """Return whether this output is `all`, or one of `parts`."""
         return self is Part.ALL or self in parts
 
 
@@ -169,7 +168,6 @@ def _not_pruned(manifest: Raw) -> Raw:
 
 
 def _image(installation: Installation) -> Raw:
-    """Return the kustomize `images` entry for the operator's image."""
     name, tag, digest = installation.image_parts
     return {"name": name, "digest": digest} if digest else {"name": name, "newTag": tag or "latest"}
 

@@ -43,12 +43,10 @@ def _rule(port: int, peers: list[Raw]) -> Raw:
 
 
 def address_peer(cidr: str) -> Raw:
-    """Return the peer that selects a range of addresses."""
     return {"ipBlock": {"cidr": cidr}}
 
 
 def namespace_peer(name: str) -> Raw:
-    """Return the peer that selects the pods of a namespace."""
     return {"namespaceSelector": {"matchLabels": {NAMESPACE_LABEL: name}}}
 
 

@@ -26,7 +26,6 @@ def roles(installation: Installation, rules: Mapping[RoleScope, Sequence[Rule]])
 
 
 def binding(role: Raw, account_name: str, namespace: str) -> Raw:
-    """Return the binding of a Role or ClusterRole to a ServiceAccount."""
     return {
         "apiVersion": RBAC_API,
         "kind": f"{role['kind']}Binding",

@@ -16,7 +16,6 @@ _WRITE = ["create", "delete", "deletecollection", "patch", "update"]
 
 
 def are_generated(installation: Installation) -> bool:
-    """Return whether the options ask for the roles."""
     mode = installation.value(USER_ROLES)
     return mode != "none" and bool(mode or installation.value(AGGREGATE_ROLES))
 

@@ -110,7 +110,6 @@ def namespaces_for(kind: RbacKind, installation: Installation) -> Requirement | 
 
 
 def crd_patch(webhook: ConversionWebhook, installation: Installation) -> Raw:
-    """Return the merge patch that makes a CRD use its conversion webhook."""
     spec = {"conversion": webhook_manifests.conversion(webhook, _client_config(installation))}
     metadata = _ca_injection(installation)
     return {"metadata": metadata, "spec": spec} if metadata else {"spec": spec}

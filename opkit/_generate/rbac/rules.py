@@ -43,7 +43,6 @@ class Rule:
     verbs: tuple[str, ...]
 
     def allows(self, verb: str, group: str, resource: str) -> bool:
-        """Return whether the rule allows a verb on every object of a resource."""
         return verb in self.verbs and (self.group, self.resource, self.names) == (group, resource, ())
 
 

@@ -44,7 +44,6 @@ class Usage:
             raise UnusableUsage(f"{file} was not written by `pytest --opkit-rbac`") from error
 
     def verbs(self, kind: RbacKind, subresource: str = "") -> frozenset[str]:
-        """Return the RBAC verbs that tests used on a resource or on one of its subresources."""
         resource = f"{kind.plural}/{subresource}" if subresource else kind.plural
         return self.used.get((kind.group, resource), frozenset())
 

@@ -20,7 +20,6 @@ class SourceLocation:
 
     @classmethod
     def of_caller(cls) -> SourceLocation:
-        """Return the location of the decorator that the user is calling."""
         frame = calling_frame()
         return cls(frame.f_code.co_filename, frame.f_lineno)
 
@@ -115,8 +114,6 @@ class ReferenceDeclaration(ResourceDeclaration):
 
 @dataclasses.dataclass(frozen=True, kw_only=True, slots=True)
 class FilterDeclaration(ResourceDeclaration):
-    """Record an event filter for a resource."""
-
     kind: FilterKind
 
 

@@ -513,7 +513,6 @@ def filter_problems(part: FunctionFilter) -> list[str]:
 
 
 def is_async(function: Any) -> bool:
-    """Return whether calling the function returns a coroutine."""
     plain = _unwrap(function)
     return inspect.iscoroutinefunction(plain) or inspect.iscoroutinefunction(type(plain).__call__)
 

@@ -49,7 +49,6 @@ def _files(path: Path) -> Iterator[Path]:
 
 
 def file_of(module: object) -> str | None:
-    """Return a module's `__file__`, or `None` for built-in and native modules."""
     # Avoid `getattr`: proxy objects in `sys.modules` may return a value for any name.
     file = getattr(module, "__dict__", {}).get("__file__")
     return file if isinstance(file, str) and not file.endswith(_NATIVE) else None

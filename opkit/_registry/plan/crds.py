@@ -45,7 +45,6 @@ class _Draft:
 
 
 def has_models() -> bool:
-    """Return whether pydantic is installed."""
     return importlib.util.find_spec("pydantic") is not None
 
 
@@ -222,7 +221,6 @@ def _compile_crd(
     *,
     has_value_checks: bool,
 ) -> _Draft:
-    """Generate the CRD of one resource, with one version per class."""
     _check_versions(plural, classes, problems)
     names = _names(group, plural, classes[0], problems)
     spellings = (plural, names.kind, names.singular, *names.short_names)
@@ -279,7 +277,6 @@ def _version(one: ClassDeclaration, problems: Problems) -> builder.CrdVersion:
 
 
 def _list_option(one: ClassDeclaration, option: str, type_: type, problems: Problems) -> tuple[Any, ...]:
-    """Return an `@opkit.resource` option as a tuple, or record a problem if it is not a list of `type_`."""
     value = one.options[option]
     given = tuple(value) if isinstance(value, Iterable) and not isinstance(value, str) else (value,)
     wrong = [item for item in given if not isinstance(item, type_)]

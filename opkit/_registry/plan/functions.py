@@ -182,7 +182,6 @@ def compile_filters(declaration: Declaration, declared: Iterable[Filters], probl
 
 
 def compile_watch_filters(resource: Any, declaration: Declaration, problems: Problems) -> Filters:
-    """Compile the event filters of the `opkit.watch(...)` that names a resource. A plain name has none."""
     watch = resources.watch_in(resource)
     chooser = chooser_for(declaration, problems, resource)
     return _compile_options({} if watch is None else watch.filters, chooser)
@@ -201,7 +200,6 @@ def declared_filter(declaration: FilterDeclaration, problems: Problems) -> Filte
 
 
 def _is_global(function: Any) -> bool:
-    """Return whether a function is bound to its own name in its module."""
     return globals_of(function).get(getattr(function, "__name__", "")) is function
 
 

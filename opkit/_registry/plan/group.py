@@ -139,7 +139,6 @@ class ResourceGroup:
         return False
 
     def _delete_handlers(self, names: list[str]) -> dict[str, Handler]:
-        """Return the delete handlers by controller name."""
         found: dict[str, DeleteDeclaration] = {}
         handlers: dict[str, Handler] = {}
         for declaration in self.deletes:

@@ -35,7 +35,6 @@ class ModelChooser:
 
     @property
     def cls(self) -> type | None:
-        """Return the class that names the resource, if one does."""
         words = resources.without_watch(self.named)
         word = words[0] if isinstance(words, tuple) and len(words) == 1 else words
         return word if isinstance(word, type) else None

@@ -286,7 +286,6 @@ class KopfHandler:
 
     @property
     def is_webhook(self) -> bool:
-        """Return whether kopf calls the handler for admission requests."""
         return self.kind in ("validate", "mutate")
 
     @property
@@ -398,7 +397,6 @@ class Parts:
         return any(plan.any_references or any(one.owned_any for one in plan.controllers) for plan in self.resources)
 
     def named_resources(self) -> Iterator[ResourceSelector]:
-        """Yield all watched resources, primary and secondary."""
         for plan in self.resources:
             yield plan.resource
             for controller in plan.controllers:

@@ -33,5 +33,4 @@ class Plan(Parts):
         return printing.as_text(self)
 
     def as_dict(self) -> dict[str, Any]:
-        """Return the plan as JSON-compatible data."""
         return printing.as_dict(self)

@@ -52,7 +52,6 @@ def plain(name: str) -> str:
 
 
 def parameter_names(selector: ResourceSelector) -> frozenset[str]:
-    """Return the normalized parameter names that can refer to an object of the resource."""
     name = plain(selector.name)
     words = {name, *_singulars(name), *_plurals(name)}
     for resource in _WELL_KNOWN:
@@ -93,7 +92,6 @@ def rbac_name(group: str, resource: str) -> str:
 
 
 def singular_of(plural: str) -> str:
-    """Guess the singular of a plural. A singular is returned unchanged."""
     # Handle only unambiguous endings.
     for ending, instead in (("ies", "y"), ("sses", "ss"), ("xes", "x"), ("ches", "ch"), ("shes", "sh")):
         if plural.endswith(ending):

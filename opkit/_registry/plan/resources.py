@@ -80,7 +80,6 @@ def distinct(selectors: Iterable[ResourceSelector]) -> list[ResourceSelector]:
 
 
 def matching(selector: ResourceSelector, among: Iterable[ResourceSelector]) -> list[ResourceSelector]:
-    """Return the selectors in `among` that may name the same resource as `selector`."""
     return [other for other in among if other.may_equal(selector)]
 
 

@@ -50,7 +50,6 @@ def configurations(
 
 
 def conversion(webhook: ConversionWebhook, client_config: ClientConfig) -> Raw:
-    """Return the `spec.conversion` of a CRD."""
     settings = {"clientConfig": client_config(webhook.path), "conversionReviewVersions": ["v1"]}
     return {"strategy": "Webhook", "webhook": settings}
 
@@ -130,7 +129,6 @@ def accepted_values(selector: LabelSelector, key: str, *others: LabelSelector) -
 
 
 def is_satisfiable(selector: LabelSelector) -> bool:
-    """Return whether any labels match a selector."""
     return all(accepted_values(selector, one.key) for one in selector.requirements)
 
 

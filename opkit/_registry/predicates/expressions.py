@@ -165,8 +165,6 @@ class FunctionFilter(Filter):
 
 
 class _Composed(Filter):
-    """Combine several filters."""
-
     __slots__ = ("operands",)
 
     def __init__(self, kind: FilterKind, operands: tuple[Filter, ...]) -> None:
@@ -249,7 +247,6 @@ class _FilterFunctionError(Exception):
 
 
 def function_name(function: Any) -> str:
-    """Return a display name for a function, partial or callable object."""
     while isinstance(function, functools.partial):
         function = function.func
     name = getattr(function, "__name__", None) or type(function).__name__

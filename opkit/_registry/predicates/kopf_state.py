@@ -55,7 +55,6 @@ class KopfState:
             return False  # too deep to compare: fail its reconcile, not the whole watch
 
     def state_of(self, raw: Raw) -> tuple[object, ...]:
-        """Return kopf's state in an object, for comparison."""
         annotations = {key: text for key, text in _annotations(raw).items() if self._owns(key, text)}
         return annotations, self._finalizer in finalizers(raw), [value_at(raw, field) for field in self._fields]
 
@@ -69,7 +68,6 @@ class KopfState:
         return rest
 
     def _owns(self, key: str, text: object) -> bool:
-        """Return whether an annotation is kopf's."""
         if key in self._keys or f".{key.partition('/')[0]}".endswith(f".{_DEFAULT_PREFIX}"):
             return True
         # A custom prefix is often the operator's own domain, so only handlers' progress records count under it.

@@ -40,7 +40,6 @@ class ApplyRequest:
     """The manifest before its unset fields were omitted, if it has any."""
 
     def controls(self, live: Raw) -> bool:
-        """Return whether the reconciled object is a child's controller."""
         return self.handled is not None and controlling_uid(live) == self.handled
 
 

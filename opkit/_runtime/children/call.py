@@ -100,8 +100,6 @@ class Secondaries(Protocol):
 
 @dataclasses.dataclass(eq=False, slots=True)
 class ControllerParts:
-    """Hold the parts of a controller that all of its handler calls use."""
-
     plan: ControllerPlan
     full_name: str
     """The name that identifies the controller as the sender of its writes."""
@@ -227,8 +225,6 @@ class HandlerCall:
 
 @dataclasses.dataclass(eq=False, slots=True, kw_only=True)
 class ObjectCall(HandlerCall):
-    """Describe the call of a controller's handler for one object."""
-
     controller: ControllerParts
     handler: Handler
     subject: Subject
@@ -254,7 +250,6 @@ class ObjectCall(HandlerCall):
 
     @property
     def is_cleanup(self) -> bool:
-        """Return whether the handler is a finalizer or a delete handler."""
         return not self.is_reconciling and self.handler is not self.controller.plan.on_invalid
 
     def named(self, resource: Resource, name: str, namespace: str | None) -> Raw | None:

@@ -80,7 +80,6 @@ class CopiedMarks:
         return any(value == _value_of(source, part, key) for source in sources)
 
     def other_sources(self) -> list[Raw]:
-        """Return the sources, except the target itself."""
         target = (qualified_kind(self.target), reference(self.target))
         return [source for source in self.sources if (qualified_kind(source), reference(source)) != target]
 

@@ -94,7 +94,6 @@ class CrossNamespaceChildren:
         return self._call.state.lifetime_of(self._owner)
 
     def note_listed(self) -> None:
-        """Record that the current run lists a child."""
         lifetime = self.lifetime
         lifetime.listed_by.add(self._call.manager)
         lifetime.is_listed_now = True

@@ -44,7 +44,6 @@ class ChildOptions(NamedTuple):
 
     @property
     def needs_marks_to_adopt(self) -> bool:
-        """Return whether an existing object needs the marks in order to be adopted."""
         if self.adopt is not None:
             return not self.adopt
         return self.holds_data or self.is_create_only or self.controls

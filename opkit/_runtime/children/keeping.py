@@ -74,7 +74,6 @@ def _is_attached_by_sync(marks: Marks) -> bool:
 
 
 def _is_written_by(operator: str, child: Raw, reference: Raw) -> bool:
-    """Return whether only an operator has given a child an owner reference."""
     managers = managers_of(child, owner_path(reference["uid"]))
     return bool(managers) and all(manager.startswith(f"{operator}/") for manager in managers)
 

@@ -156,12 +156,10 @@ def is_cross_namespace(owner: Raw, child: Raw) -> bool:
 
 
 def owner_name(owner: Raw, child: Raw) -> str:
-    """Return an owner's name as a child's provenance has it."""
     return f"{owner.get('kind')}/{reference(owner) if is_cross_namespace(owner, child) else owner['metadata']['name']}"
 
 
 def origin_of(child: Raw, operator: str, owner: Raw, uid: str) -> str:
-    """Return the value of a child's `opkit/origin`, with the parts of a `Provenance`."""
     return f"{operator}:{reference(child)}:{owner_name(owner, child)}:{uid}"
 
 

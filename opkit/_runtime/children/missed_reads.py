@@ -38,7 +38,6 @@ class MissedReads:
         self.reads.setdefault(name, []).append(read)
 
     def reads_without(self, resource: Resource, child: Raw) -> list[Read]:
-        """Return the reads that may have missed a child."""
         if not self.reads or (uid := identity(child)) in self.written:
             return []
         reads = [*self.reads.get(metadata(child)["name"], ()), *self.reads.get(None, ())]

@@ -17,8 +17,6 @@ from opkit._runtime.children.reports import Reports
 
 
 class Relabeled(NamedTuple):
-    """Describe a child that has the label of an obsolete one."""
-
     resource: Resource
     child: Raw
     """Its metadata, because the label may take it out of a watch's selector."""

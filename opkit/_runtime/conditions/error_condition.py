@@ -16,8 +16,6 @@ ERROR_REASONS = (REASON, REASON_INVALID)
 
 
 class RunResult(enum.Enum):
-    """Classify a finished reconcile."""
-
     SUCCESS = enum.auto()
     FAILURE = enum.auto()
     FREE_RETRY = enum.auto()
@@ -27,8 +25,6 @@ class RunResult(enum.Enum):
 
 
 class Action(enum.Enum):
-    """Name what is written for the condition."""
-
     KEEP_STORED = enum.auto()
     USE_HANDLERS = enum.auto()
     """Whatever the handler's own changes make of it."""

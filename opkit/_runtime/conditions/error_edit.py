@@ -22,8 +22,6 @@ from opkit.errors import is_permanent, is_temporary
 
 
 class ErrorDecision(NamedTuple):
-    """Name what is written for one error condition."""
-
     type: str
     action: Action
     stored: Raw | None

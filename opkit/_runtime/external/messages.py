@@ -37,7 +37,6 @@ class Messages:
         )
 
     def not_restored(self, record: ExternalRecord) -> str:
-        """Describe a restored object that waits for its ID."""
         return (
             f"this object was restored without status.{self.field}, so opkit creates no second external resource. "
             f"Store the ID from the backup{self._former_token(record)}: {self._store}. "
@@ -77,7 +76,6 @@ class Messages:
         )
 
     def unconfirmed(self, value: Any) -> str:
-        """Describe an ID without a record."""
         return (
             f"No record shows that this object owns the external resource {shown(value)}: another client has set "
             f"status.{self.field}, or removed the annotation {record_key(self.field)}. This object uses the resource, "
@@ -91,7 +89,6 @@ class Messages:
         )
 
     def cleared(self) -> str:
-        """Describe an object that gets a second resource."""
         return (
             f"status.{self.field} was cleared, and opkit can't recover an imported ID, so this object gets a new "
             "external resource. The earlier one may still exist, and will not be deleted"
@@ -102,7 +99,6 @@ class Messages:
         return f"This object now owns the external resource {shown(value)}, which its finalizers may delete"
 
     def replaced(self, value: Any, token: str) -> str:
-        """Describe an ID that was overwritten."""
         return (
             f"status.{self.field} was changed to {shown(value)}. The external resource that was created for this "
             f"object, with the token {token}, may still exist"

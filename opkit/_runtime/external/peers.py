@@ -234,7 +234,6 @@ class Peers:
 
 
 def scope_of(raw: Raw, namespaces: Collection[Scope]) -> Scope:
-    """Return the namespace of the list that has an object, or `None` for a cluster-wide one."""
     return None if None in namespaces else metadata(raw).get("namespace")
 
 

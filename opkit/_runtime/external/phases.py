@@ -116,14 +116,12 @@ def is_another_id(record: ExternalRecord, value: Any) -> bool:
 
 
 def is_up_to_date(raw: Raw, record: ExternalRecord, value: Any) -> bool:
-    """Return whether a record already describes an object and the ID in its status."""
     if not record.is_for(raw) or record.phase in (Phase.CREATING, Phase.REJECTED, Phase.FORGOTTEN):
         return False
     return digest_of(value) == record.current_digest
 
 
 def updated(evidence: RecordEvidence, now: datetime.datetime) -> ExternalRecord:
-    """Return the record for an object that has an ID."""
     phase = decide_phase(evidence)
     digest = digest_of(evidence.value)
     record = evidence.own_record or ExternalRecord(identity(evidence.raw), now)

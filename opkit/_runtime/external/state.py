@@ -68,7 +68,6 @@ class ExternalState:
     _peers: dict[tuple[Resource, str], Peers] = dataclasses.field(default_factory=dict)
 
     def peers(self, resource: Resource, field: str) -> Peers:
-        """Return the shared lists of a resource's objects, for one status field."""
         if (resource, field) not in self._peers:
             self._peers[resource, field] = Peers(
                 resource, field, self.cluster, self.clock, self.forbidden_lists, self.switches

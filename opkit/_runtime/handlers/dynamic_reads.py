@@ -71,7 +71,6 @@ class UnwatchedReads:
                 replays.pop()(readers)
 
     def release(self, uid: str) -> None:
-        """Drop the reads of one handler call."""
         self._reads.pop(uid, None)
 
     async def check_spelling(self, uid: str) -> None:

@@ -116,7 +116,6 @@ class Source:
         return value
 
     def names(self) -> Iterable[str]:
-        """Return the names of all arguments that a handler with `**kwargs` receives."""
         return (*self._given, *self.makers)
 
 
@@ -142,7 +141,6 @@ class ObjectSource(Source):
 
     @property
     def readings(self) -> Readings:
-        """Return the record of the models that the function has received."""
         readings: Readings = self.__dict__.setdefault("_readings", Readings())
         return readings
 

@@ -129,7 +129,6 @@ class Runtime:
         return KopfState(self.settings.kopf.persistence)
 
     def call_relation(self, handler: Handler, resource: TrackedResource, raw: Raw) -> Any:
-        """Call a mapper or a references function for an object."""
         source = ObjectSource(raw, resource.current, logger=logger, memo=self.memo, settings=self.settings)
         return self.invoker.call_now(handler, source)
 

@@ -69,8 +69,6 @@ class Query(NamedTuple):
 
 
 class Secondaries:
-    """Provide the secondary objects of one controller to its handlers."""
-
     def __init__(
         self,
         plan: ControllerPlan,
@@ -275,7 +273,6 @@ class Secondaries:
                     logger.warning("Reconciles of %s delete nothing for now, because %s.", reference(primary), error)
 
     def note_read(self, primary: Raw, resource: Resource, query: Query, found: Iterable[Raw]) -> None:
-        """Record the result of a handler's `cluster.get` or `cluster.list`."""
         readers = [reader for reader in self._readers if reader.resource.kind_key == resource.kind_key]
         self._note_read(primary, readers, query, found)
         if self._plan.owned_any and not any(reader.is_owned for reader in readers):

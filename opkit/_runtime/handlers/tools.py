@@ -43,8 +43,6 @@ _REMOVES_FINALIZER = (
 
 @dataclasses.dataclass(eq=False, slots=True)
 class HandlerTools(ControllerParts):
-    """Build the arguments of one controller's handlers."""
-
     secondaries: Secondaries
     runtime: Runtime
     external_fields: ExternalFields = dataclasses.field(init=False)

@@ -47,8 +47,6 @@ class Served(Protocol):
 
 
 class ServedResources(Protocol):
-    """List the resources that opkit watches."""
-
     @property
     def is_known(self) -> bool: ...
 

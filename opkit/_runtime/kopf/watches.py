@@ -27,8 +27,6 @@ _RETRY_DELAY = 30.0
 
 
 class KnownObjects:
-    """Remember which objects kopf's watches have reported."""
-
     def __init__(self) -> None:
         self._known: dict[_Scope, set[_Key]] = {}
 

@@ -85,8 +85,6 @@ def find_path(start: Node, users_of: Callable[[Node], Iterable[Node]], is_end: C
 
 
 class _Result(NamedTuple):
-    """Hold the outcome of a search from one object."""
-
     path: list[Node]
     finalizers: list[str]
     """The object's finalizers, which decide whether its descendants wait for it."""

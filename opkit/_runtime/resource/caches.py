@@ -130,8 +130,6 @@ class WatchedVersions:
 
 
 class CacheLookup:
-    """Find the caches that a write affects."""
-
     def __init__(self) -> None:
         self._watched: list[tuple[TrackedResource, Caches]] = []
         self._dynamic: list[tuple[TrackedResource, Caches]] = []

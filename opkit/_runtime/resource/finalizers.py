@@ -70,8 +70,6 @@ class FinalizerResults:
 
 
 class Finalizers:
-    """Attach and remove the declared finalizers of one resource."""
-
     def __init__(
         self,
         resource: TrackedResource,

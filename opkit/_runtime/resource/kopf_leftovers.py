@@ -55,8 +55,6 @@ class WatchedVersion:
 
 @dataclasses.dataclass(slots=True)
 class _Deletion:
-    """Track a terminating object that has kopf's finalizer."""
-
     served: WatchedVersion
     since: float
     is_reported: bool = False

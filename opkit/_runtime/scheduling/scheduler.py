@@ -35,8 +35,6 @@ _FINALIZER = frozenset({Trigger.FINALIZER})
 
 
 class Scheduler:
-    """Queue the reconciles of one controller."""
-
     def __init__(
         self,
         queue: ControllerQueue,

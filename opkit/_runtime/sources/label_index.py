@@ -24,8 +24,6 @@ class _Feature(NamedTuple):
 
 
 class Labeled(NamedTuple):
-    """Hold what a query reads of an object."""
-
     namespace: str | None
     labels: Mapping[str, str]
 
@@ -47,8 +45,6 @@ class LabelQuery(NamedTuple):
 
 @dataclasses.dataclass(eq=False, slots=True)
 class _Matches:
-    """Hold the result of a query."""
-
     query: LabelQuery
     features: list[_Feature]
     """The features under which the query is indexed."""

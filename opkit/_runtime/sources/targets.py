@@ -23,8 +23,6 @@ class SelectorTarget:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class ObjectTarget:
-    """Refer to an object of any kind."""
-
     kind: ResourceSelector
     namespace: str | None
     name: str

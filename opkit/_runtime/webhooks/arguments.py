@@ -42,8 +42,6 @@ class _Reads(Calls):
 
 
 class WebhookSource(ObjectSource):
-    """Provide the arguments that all webhook handlers have."""
-
     role = HandlerRole.CONVERT
     is_webhook = True
     logger: logging.LoggerAdapter[logging.Logger]

@@ -109,7 +109,6 @@ def former_managers(live: Raw, desired: Raw, owner: str, operator: str, current:
 
 
 def transferred(live: Raw, former: Collection[str], manager: str) -> list[Raw]:
-    """Return an object's `managedFields`, with the applied fields of `former` moved to `manager`."""
     moved = [entry for entry in entries_of(live) if _is_entry_of(entry, {*former, manager})]
     fields: Raw = {}
     for entry in moved:
@@ -180,7 +179,6 @@ def _is_entry_of(entry: Raw, names: Collection[str], operation: str = "Apply") -
 
 
 def managers_of(raw: Raw, path: FieldPath) -> set[str]:
-    """Return the field managers that own a field of an object, or a part of it."""
     entries = (entry for entry in entries_of(raw) if field_sets.node(field_sets.tree_of(entry), path) is not None)
     return {entry.get("manager", "") for entry in entries}
 

@@ -47,7 +47,6 @@ def is_duplicate_node_port(error: ApiError) -> bool:
 
 
 def is_parse_error(error: ApiError) -> bool:
-    """Return whether an error comes from `as_invalid`."""
     return error.message.startswith(_PREFIX)
 
 

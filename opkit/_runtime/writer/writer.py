@@ -497,7 +497,6 @@ class Writer:
     async def post(
         self, resource: Resource, name: str, namespace: str | None, subresource: str, body: Raw, *, manager: str
     ) -> Raw:
-        """Post a body, such as an Eviction, to a subresource of an object, and return the response."""
         send = functools.partial(
             self.server.create, resource, namespace=namespace, name=name, subresource=subresource, manager=manager
         )

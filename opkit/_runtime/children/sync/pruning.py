@@ -67,8 +67,6 @@ def _must_wait(resource: Resource, child: Raw, failures: Failures, write_errors:
 
 @dataclasses.dataclass(eq=False, slots=True)
 class Pruner:
-    """Prune one group of an object's children."""
-
     call: ObjectCall
     label: str
     listed: Container[ChildKey]

@@ -28,7 +28,6 @@ class Retention:
         """The Namespaces and CRDs that are retained for the sake of a child's resource policy."""
 
     def imply_containers(self, child: ChildKey) -> None:
-        """Record that a child's resource policy retains it."""
         self.implied.update(_containers_of(child).values())
 
     def add(self, listed: _Children, earlier: _Children) -> None:

@@ -237,7 +237,6 @@ class _PostgresWakeup:
 def _batches[T](
     items: Iterable[T], queue_of: Callable[[T], tuple[str, str]]
 ) -> Iterator[tuple[tuple[str, str], list[T]]]:
-    """Yield the items in batches, grouped by resource and controller."""
     queues: defaultdict[tuple[str, str], list[T]] = defaultdict(list)
     for item in items:
         queues[queue_of(item)].append(item)

@@ -94,7 +94,6 @@ class PostgresConnections:
         await self.listen()
 
     async def _create_tables(self, connection: Any) -> int:
-        """Create the missing schema and tables, and return the schema version."""
         async with connection.transaction():
             # Several clients may try to create the tables at once.
             await connection.execute(sql.LOCK_LAYOUT, self._name)

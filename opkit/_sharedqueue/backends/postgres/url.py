@@ -74,8 +74,6 @@ _VARIABLES = {
 
 @dataclasses.dataclass(frozen=True, slots=True, repr=False)
 class PostgresTarget:
-    """Describe how to connect to the servers in a URL."""
-
     addresses: list[tuple[str | None, int]]
     """Hosts or socket directories with their ports. None stands for the default socket."""
     shuffle: bool
@@ -127,7 +125,6 @@ def parse(url: str) -> PostgresTarget:
 
 
 def unreadable() -> QueueBackendError:
-    """Return the error for a malformed URL."""
     return QueueBackendError(
         "the queue's URL can't be read: use postgresql://user:password@host:5432/database, with %40 for "
         "an @ and %2F for a / in the password"

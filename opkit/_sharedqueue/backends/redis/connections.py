@@ -106,7 +106,6 @@ class RedisConnections:
         self._listener: asyncio.Task[None] | None = None
 
     async def open(self) -> None:
-        """Connect, and subscribe to notifications."""
         try:
             async with self._mapped_errors():
                 await self._authenticate()
@@ -138,7 +137,6 @@ class RedisConnections:
                 await client.aclose()
 
     async def close(self) -> None:
-        """Stop listening for notifications, and close the Redis connections."""
         if self._listener is not None:
             while not self._listener.done():  # the driver may mistake a cancellation for its own timeout
                 self._listener.cancel()
