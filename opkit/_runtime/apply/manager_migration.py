@@ -11,8 +11,6 @@ from collections.abc import Iterable
 
 from opkit._core.api.body import Raw, metadata, reference
 from opkit._core.api.children import DATA_KINDS
-from opkit._core.api.protocol import ClusterApi
-from opkit._core.api.resource import Resource
 from opkit._kubemodel.field_sets import FieldPath
 from opkit._logging import get_logger
 from opkit._runtime.apply.predecessors import restorers_of, updaters_of, without_creators, without_restorers
@@ -38,8 +36,7 @@ _TAKEOVER_INTERVAL = 300.0
 class ManagerMigration:
     """Move the fields of children from other field managers to the operator's."""
 
-    def __init__(self, cluster: ClusterApi, operator: str = "", controllers: Iterable[str] = ()) -> None:
-        self._cluster = cluster
+    def __init__(self, operator: str = "", controllers: Iterable[str] = ()) -> None:
         self._operator = operator
         self.current = {field_manager(operator, name) for name in controllers}
         """The field managers in use, which must not be mistaken for former ones."""
@@ -93,16 +90,17 @@ class ManagerMigration:
         model = KindModel(request.resource)
         if model.needs_schema:
             # A later run could not tell that the child was adopted, and would take no fields at all.
-            model = KindModel(request.resource, await self._read_schema(request.resource, may_wait=not has_adopted))
+            model = KindModel(request.resource, await self._read_schema(request, may_wait=not has_adopted))
         entries = without_restorers(live, request.body, request.manager, restorers, model.with_defaults)
         if entries is not None:
             await write_managed_fields(request, live, entries)
         return entries is not None
 
-    async def _read_schema(self, resource: Resource, *, may_wait: bool) -> Raw | None:
+    async def _read_schema(self, request: ApplyRequest, *, may_wait: bool) -> Raw | None:
         """Return a kind's schema, or `None` if the server has none to give. A restorer then keeps the defaults."""
+        resource = request.resource
         try:
-            schema = await self._cluster.schema(resource)
+            schema = await request.writer.server.schema(resource)
         except (Forbidden, NotFound) as error:
             self._schema_outages.note_failure(resource)
             if may_wait and not self._schema_outages.is_lasting(resource):

@@ -28,7 +28,7 @@ def bounded() -> BoundedDict[Any, Any]:
 
 @dataclasses.dataclass(eq=False, slots=True)
 class ApplyState:
-    migration: ManagerMigration
+    migration: ManagerMigration = dataclasses.field(default_factory=ManagerMigration)
     creating: asyncio.Lock = dataclasses.field(default_factory=asyncio.Lock)
     uncached: dict[int, Uncached] = dataclasses.field(default_factory=bounded)
     """By `name_key`: each applied child that is not cached."""

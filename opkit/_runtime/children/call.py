@@ -120,7 +120,7 @@ class HandlerCall:
 
     writer: Writer
     manager: str
-    state: ChildrenState
+    state: ChildrenState = dataclasses.field(default_factory=ChildrenState)
     raw: Raw | None = None
     """The object that the handler is called for, if any."""
     namespace: str | None = None

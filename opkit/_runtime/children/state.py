@@ -28,7 +28,7 @@ class Relabeled(NamedTuple):
 class ChildrenState:
     """Store the operator's identity, and what all of its handler calls share."""
 
-    applies: ApplyState
+    applies: ApplyState = dataclasses.field(default_factory=ApplyState)
     author: Author = dataclasses.field(default_factory=Author)
     now: Callable[[], float] = time.monotonic
     switches: Switches = dataclasses.field(default_factory=Switches)

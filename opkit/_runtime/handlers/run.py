@@ -19,7 +19,6 @@ from opkit._core.api.conditions import Conditions
 from opkit._core.api.resource import Resource
 from opkit._core.api.watch import MetadataBody
 from opkit._core.config.settings import Settings
-from opkit._core.reconcile.external_fields import ExternalFields
 from opkit._core.reconcile.report import Subject
 from opkit._core.reconcile.triggers import DeleteReason, Trigger
 from opkit._crd.objects import Object, is_foreign, read_object, read_part
@@ -34,6 +33,7 @@ from opkit._runtime.children.collector_wait import CollectorWait
 from opkit._runtime.handlers.copying import share_with_copies
 from opkit._runtime.handlers.patch import Patch
 from opkit._runtime.handlers.values import Event, Memo, Requeue, Secondary, Stopping
+from opkit._runtime.resource.kind import KindState
 from opkit._runtime.writer.own_writes import OwnWrite
 from opkit.errors import ForgottenAwait, InvalidObject
 lazy from opkit._crd.models import adapter
@@ -348,7 +348,7 @@ class Run(ObjectSource):
 class Tools(Protocol):
     """Build the handler arguments that depend on the controller, such as `cluster`, `requeue` and `event`."""
 
-    external_fields: ExternalFields
+    kind: KindState
 
     def call(self, run: Run, handler: Handler) -> ObjectCall: ...
 
@@ -389,7 +389,7 @@ def _patch(run: Run) -> Patch:
         note_foreign_kind(run.handler, run)
     patch._readings = run.readings.of(run.raw)
     patch._own_writes = run.own_writes
-    patch._external_fields = run.tools.external_fields
+    patch._external_fields = run.tools.kind.external_fields
     if patch._external_fields.is_incomplete:
         patch._used_external_fields = run.call.used_external_fields
     return patch

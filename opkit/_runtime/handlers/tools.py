@@ -9,7 +9,6 @@ from typing import Any
 
 from opkit._core.api.body import Raw, finalizers, identity, metadata
 from opkit._core.api.conditions import Conditions
-from opkit._core.reconcile.external_fields import ExternalFields
 from opkit._core.reconcile.report import Subject
 from opkit._core.reconcile.results import seconds
 from opkit._core.reconcile.triggers import DeleteReason, Trigger
@@ -45,11 +44,7 @@ _REMOVES_FINALIZER = (
 class HandlerTools(ControllerParts):
     secondaries: Secondaries
     runtime: Runtime
-    external_fields: ExternalFields = dataclasses.field(init=False)
     _removed_finalizers: set[str] = dataclasses.field(default_factory=set, init=False)
-
-    def __post_init__(self) -> None:
-        self.external_fields = self.kind.external_fields
 
     def call(self, run: Run, handler: Handler) -> ObjectCall:
         call = self._call(handler, Subject(run.raw, run.resource, run.controller, run.number, run.attempt))
@@ -109,8 +104,7 @@ class HandlerTools(ControllerParts):
         return memo
 
     def cluster(self, run: Run) -> Cluster | BlockingCluster:
-        cluster = Cluster.__new__(Cluster)
-        cluster._start(run.call, run.calls, run.readings)
+        cluster = Cluster(run.call, run.calls, run.readings)
         return cluster if run.handler.is_async else BlockingCluster(cluster, asyncio.get_running_loop())
 
     @contextlib.contextmanager

@@ -27,6 +27,7 @@ from opkit._core.reconcile.triggers import Trigger
 from opkit._core.timing.backoff import TokenBucket, exponential
 from opkit._logging import get_logger
 from opkit._registry.plan.parts import Poll
+from opkit._runtime.children.call import HandlerCall
 from opkit._runtime.handlers.blocking_cluster import BlockingCluster
 from opkit._runtime.handlers.cluster import Cluster
 from opkit._runtime.handlers.failures import describe_failure, describe_failure_for_users
@@ -426,15 +427,14 @@ class Poller:
     async def _call(self, raw: Raw | None) -> Any:
         handler, runtime, calls = self._poll.handler, self._runtime, Calls()
         runtime.leader_state.begin_call(runtime.leader_state.period)
-        access = Cluster(
-            runtime.cluster,
-            runtime.writer.for_run(),
+        call = HandlerCall(
+            writer=runtime.writer.for_run(),
             manager=field_manager(runtime.settings.name, self.name),
+            state=runtime.children,
+            raw=raw,
             namespace=metadata(raw).get("namespace") if raw is not None else None,
-            calls=calls,
-            children=runtime.children,
-            subject=raw,
         )
+        access = Cluster(call, calls)
         arguments: dict[str, Any] = {
             "settings": runtime.settings,
             "memo": runtime.memo,

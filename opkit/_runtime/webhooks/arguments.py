@@ -6,7 +6,6 @@ from collections.abc import Coroutine
 from typing import Any
 
 from opkit._core.api.body import Body, Raw, clone, metadata
-from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource
 from opkit._core.config.settings import Settings
 from opkit._core.reconcile.report import object_reference
@@ -14,6 +13,7 @@ from opkit._crd.objects import as_json
 from opkit._logging import get_logger
 from opkit._registry.declarations.signature import HandlerRole
 from opkit._registry.plan.parts import AdmissionWebhook, Handler
+from opkit._runtime.children.call import HandlerCall
 from opkit._runtime.handlers.blocking_cluster import BlockingCluster
 from opkit._runtime.handlers.cluster import Cluster
 from opkit._runtime.handlers.patch import Patch
@@ -65,7 +65,6 @@ class AdmissionSource(WebhookSource):
         webhook: AdmissionWebhook,
         request: Raw,
         settings: Settings,
-        api: ClusterApi,
         writer: Writer,
     ) -> None:
         self.operation: str = request["operation"].lower()
@@ -79,7 +78,6 @@ class AdmissionSource(WebhookSource):
         self.role = HandlerRole.MUTATE if webhook.kind == "mutate" else HandlerRole.VALIDATE
         self.proposes_status = self.operation == "create" or request.get("subResource") == "status"
         self.request = request
-        self.api = api
         self.writer = writer
         self.warnings: list[str] = []
         self.declared: Raw = {}
@@ -120,14 +118,8 @@ def _logger(source: WebhookSource) -> logging.LoggerAdapter[logging.Logger]:
 
 
 def _cluster(source: AdmissionSource) -> Cluster | BlockingCluster:
-    cluster = Cluster(
-        source.api,
-        source.writer,
-        manager="",
-        namespace=source.namespace,
-        calls=source.calls,
-        subject=source.raw,
-    )
+    call = HandlerCall(writer=source.writer, manager="", raw=source.raw, namespace=source.namespace)
+    cluster = Cluster(call, source.calls)
     return cluster if source.handler.is_async else BlockingCluster(cluster, asyncio.get_running_loop())
 
 

@@ -131,7 +131,7 @@ class WebhookHost:
                 own, convert = request, functools.partial(self._convert_one, parts, request["resource"])
                 if conversion.is_skewed(webhook, request):
                     own = await conversion.converted_request(request, str(webhook.resource.version), convert)
-                source = AdmissionSource(webhook, own, parts.settings, parts.cluster, parts.writer)
+                source = AdmissionSource(webhook, own, parts.settings, parts.writer)
                 try:
                     operations = await admission.admit(webhook, source, parts.invoker)
                 except (Denied, ExceptionGroup) as error:

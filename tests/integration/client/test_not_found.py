@@ -7,6 +7,8 @@ import pytest
 import opkit
 from opkit._core.api.resource import ResourceSelector
 from opkit._leaderelection.leader_state import LeaderState
+from opkit._runtime.children.call import HandlerCall
+from opkit._runtime.handlers.run import Calls
 from opkit._runtime.writer.writer import Writer
 from opkit.observer import Observer
 from tests.integration.client.scripted import ScriptedServer, json_answer, status_answer
@@ -56,7 +58,8 @@ def test_only_a_missing_crd_counts_as_a_missing_object(call, broken, cls, messag
     async def main():
         async with ScriptedServer() as server:
             remote = await connect(server, broken)
-            await call(opkit.Cluster(remote, Writer(remote, Observer(), LeaderState()), manager="m"))
+            writer = Writer(remote, Observer(), LeaderState())
+            await call(opkit.Cluster(HandlerCall(writer=writer, manager="m"), Calls()))
 
     with pytest.raises(opkit.ApiError, match=message) as raised:
         asyncio.run(main())

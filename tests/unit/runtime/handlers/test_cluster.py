@@ -10,6 +10,7 @@ import pytest
 import opkit
 from opkit import Body, Cluster, Resource
 from opkit._leaderelection.leader_state import LeaderState
+from opkit._runtime.children.call import HandlerCall
 from opkit._runtime.handlers.cluster import Calls
 from opkit._runtime.writer.writer import Writer
 from opkit.errors import ForgottenAwait
@@ -472,7 +473,8 @@ def get_object():
     """Return a function that gets an object through a fake discovery."""
 
     def get(discovery, resource, name="shop"):
-        access = Cluster(discovery, Writer(discovery, Observer(), LeaderState()), manager="m", namespace="default")
+        writer = Writer(discovery, Observer(), LeaderState())
+        access = Cluster(HandlerCall(writer=writer, manager="m", namespace="default"), Calls())
         return asyncio.run(access.get(resource, name))
 
     return get
@@ -508,7 +510,7 @@ def test_resource_object_is_used_without_discovery(get_object):
 
 @pytest.mark.parametrize("method", ["attach_finalizer", "detach_finalizer"])
 def test_finalizer_methods_raise_without_a_current_object(method):
-    access = Cluster(None, None, manager="m")
+    access = Cluster(HandlerCall(writer=None, manager="m"), Calls())
     with pytest.raises(TypeError, match="not called for an object"):
         asyncio.run(getattr(access, method)("example.com/f"))
 
