@@ -23,8 +23,8 @@ from opkit._runtime.apply.no_op_applies import OwnedCache
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.cache.store import WrittenBy
 from opkit._runtime.children.collector_wait import CollectorWait
-from opkit._runtime.children.marks import Marks
 from opkit._runtime.children.missed_reads import MissedReads
+from opkit._runtime.children.rules.marks import Marks
 from opkit._runtime.children.state import ChildrenState
 from opkit._runtime.dynamic.kinds import DynamicKinds
 from opkit._runtime.observers.child_writes import ChildWrite

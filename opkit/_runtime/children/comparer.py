@@ -17,10 +17,10 @@ from opkit._kubemodel.field_sets import field, name_of
 from opkit._runtime.apply.no_op_applies import Comparison, Fields, OwnedCache, fields_of
 from opkit._runtime.cache.applied_fields import PackedEntries
 from opkit._runtime.children.call import ObjectCall
-from opkit._runtime.children.inherited import needed_opt_out
-from opkit._runtime.children.manifests import add_owner, encode_string_data
-from opkit._runtime.children.marks import origin_of
-from opkit._runtime.children.ownership import Ownership, has_same_marks
+from opkit._runtime.children.rules.inherited import needed_opt_out
+from opkit._runtime.children.rules.manifests import add_owner, encode_string_data
+from opkit._runtime.children.rules.marks import origin_of
+from opkit._runtime.children.rules.ownership import Ownership, has_same_marks
 from opkit._runtime.writer.kind_schemas import may_have_null
 lazy from opkit._runtime.apply.apply_comparison import OwnedFields
 

@@ -13,7 +13,7 @@ from opkit._core.api.tool_marks import APPLY_SET_LABEL, LEFT_OUT
 from opkit._runtime.apply.request import read_stored
 from opkit._runtime.children import writes
 from opkit._runtime.children.call import HandlerCall, ObjectCall, selector_of_kind
-from opkit._runtime.children.copied_marks import CopiedMarks
+from opkit._runtime.children.rules.copied_marks import CopiedMarks
 from opkit._runtime.writer.field_managers import finalizer_path, is_only_applied_by
 from opkit._runtime.writer.writer import ObjectGone
 from opkit.errors import ApiError, Conflict, Forbidden

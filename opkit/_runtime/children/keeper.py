@@ -14,8 +14,8 @@ from opkit._core.safe_text import escape_line
 from opkit._logging import get_logger
 from opkit._runtime.cache.progress import UNKNOWN
 from opkit._runtime.cache.store import Change, ChangeType, Store
-from opkit._runtime.children.marks import HELM_POLICY_ANNOTATION, Marks, is_retained_by_policy, read_marks
 from opkit._runtime.children.reports import describe
+from opkit._runtime.children.rules.marks import HELM_POLICY_ANNOTATION, Marks, is_retained_by_policy, read_marks
 from opkit._runtime.children.state import ChildrenState
 from opkit._runtime.resource.selection import ControllerSelector
 from opkit._runtime.writer.writer import Writer, version_of

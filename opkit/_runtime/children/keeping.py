@@ -5,9 +5,9 @@ from opkit._core.api.marks import KEEP_ANNOTATION, OWNER_KIND_ANNOTATION, OWNER_
 from opkit._core.api.owner_references import qualified_kind, references_of
 from opkit._core.api.resource import Resource
 from opkit._core.api.tool_marks import APPLY_SET_LABEL
-from opkit._runtime.children.decisions import PruneAction
-from opkit._runtime.children.inherited import with_repairs
-from opkit._runtime.children.marks import (
+from opkit._runtime.children.rules.decisions import PruneAction
+from opkit._runtime.children.rules.inherited import with_repairs
+from opkit._runtime.children.rules.marks import (
     RETAINED,
     Marks,
     Relation,
@@ -16,7 +16,7 @@ from opkit._runtime.children.marks import (
     origin_of,
     recorded_owner,
 )
-from opkit._runtime.children.ownership import detaching_changes
+from opkit._runtime.children.rules.ownership import detaching_changes
 from opkit._runtime.children.state import ChildrenState
 from opkit._runtime.writer.field_managers import applied_by, managers_of, owner_path
 

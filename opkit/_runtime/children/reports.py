@@ -20,9 +20,9 @@ from opkit._core.api.tool_marks import APPLY_SET_LABEL
 from opkit._core.bounded_dict import BoundedDict
 from opkit._core.safe_text import escape_line
 from opkit._logging import get_logger
-from opkit._runtime.children.decisions import PruneAction, WriteAction
-from opkit._runtime.children.marks import RELEASED, Marks, Relation
-from opkit._runtime.children.ownership import Ownership
+from opkit._runtime.children.rules.decisions import PruneAction, WriteAction
+from opkit._runtime.children.rules.marks import RELEASED, Marks, Relation
+from opkit._runtime.children.rules.ownership import Ownership
 from opkit._runtime.resource.undeclared_finalizers import edit_command
 from opkit._runtime.writer.rejections import causes_of
 from opkit.errors import AlreadyOwned, ApiError

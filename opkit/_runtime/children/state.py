@@ -1,6 +1,7 @@
 """Hold what a process remembers about children. Losing any of it only costs requests, or keeps a child longer."""
 
 import dataclasses
+import math
 import time
 from collections.abc import Callable, Collection
 from typing import NamedTuple
@@ -9,11 +10,26 @@ from opkit._core.api.body import Raw, identity, is_deleting
 from opkit._core.api.resource import Resource
 from opkit._core.config.switches import Switches
 from opkit._runtime.apply.state import ApplyState, bounded, name_key
-from opkit._runtime.children.lifetimes import Lifetime
-from opkit._runtime.children.marks import Marks
-from opkit._runtime.children.own_finalizers import OwnFinalizers
-from opkit._runtime.children.ownership import Author
 from opkit._runtime.children.reports import Reports
+from opkit._runtime.children.rules.marks import Marks
+from opkit._runtime.children.rules.own_finalizers import OwnFinalizers
+from opkit._runtime.children.rules.ownership import Author
+
+
+@dataclasses.dataclass(eq=False, slots=True)
+class Lifetime:
+    """Record why an owner may still need its finalizer and its anchor. Times are on the monotonic clock."""
+
+    listed_by: set[str] = dataclasses.field(default_factory=set)
+    """The field managers of the controllers that list a cross-namespace child, which need not exist yet."""
+    is_listed_now: bool = False
+    """Whether the current run has listed one."""
+    unconfirmed_until: float = -math.inf
+    """Until when a write without a response may still create one."""
+    next_check: float | None = None
+    """When to repeat a search that has found a child or has failed, if no secondary object changes before."""
+    deleted_anchors: frozenset[str] = frozenset()
+    """The UIDs of the anchors that were last deleted, which the cache may still have."""
 
 
 class Relabeled(NamedTuple):

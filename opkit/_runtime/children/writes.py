@@ -43,13 +43,13 @@ from opkit._runtime.cache.progress import UNKNOWN
 from opkit._runtime.children import comparer
 from opkit._runtime.children.call import CRD_KIND, HandlerCall, ObjectCall, selector_of_kind, unmask_own_conflict
 from opkit._runtime.children.collector_wait import CollectorWait
-from opkit._runtime.children.decisions import PruneAction, WriteAction, decide_write, is_origin_evidence, is_own
-from opkit._runtime.children.inherited import extended_options, needed_opt_out, with_opt_out, with_repairs
-from opkit._runtime.children.manifests import encode_string_data, owner_reference
-from opkit._runtime.children.marks import Marks, Relation
 from opkit._runtime.children.owner_changes import check_unchanged
-from opkit._runtime.children.ownership import ORIGIN_KEYS, Ownership, detaching_changes
 from opkit._runtime.children.reports import describe, rejection
+from opkit._runtime.children.rules.decisions import PruneAction, WriteAction, decide_write, is_origin_evidence, is_own
+from opkit._runtime.children.rules.inherited import extended_options, needed_opt_out, with_opt_out, with_repairs
+from opkit._runtime.children.rules.manifests import encode_string_data, owner_reference
+from opkit._runtime.children.rules.marks import Marks, Relation
+from opkit._runtime.children.rules.ownership import ORIGIN_KEYS, Ownership, detaching_changes
 from opkit._runtime.observers.child_writes import ChildWrite
 from opkit._runtime.writer.field_managers import owner_path, with_sole_owner
 from opkit._runtime.writer.kind_schemas import may_have_null

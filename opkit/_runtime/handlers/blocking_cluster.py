@@ -13,7 +13,7 @@ from opkit._core.api.selector import AnyLabelSelector
 from opkit._crd.library_objects import KubernetesModel
 from opkit._crd.objects import Object, ResourceClass
 from opkit._redaction.frames import hides_variables
-from opkit._runtime.children.manifests import as_list
+from opkit._runtime.children.rules.manifests import as_list
 from opkit._runtime.handlers.cluster import LOG_LIMIT, AnyBody, AnyResource, Cluster, Manifest, ResourceName
 from opkit._runtime.handlers.copying import share_with_copies
 from opkit._runtime.handlers.invoker import in_loop_thread, wait_for

@@ -3,9 +3,9 @@
 from collections.abc import Iterable
 
 from opkit._registry.plan.parts import Finalizer, Handler
-from opkit._runtime.children.own_finalizers import finalizer_name
+from opkit._runtime.children.rules.own_finalizers import finalizer_name
 from opkit._runtime.handlers.cluster import Cluster
-lazy from opkit._runtime.children.cross_namespace import CrossNamespaceChildren
+lazy from opkit._runtime.children.sync.cross_namespace import CrossNamespaceChildren
 
 
 def children_finalizer(operator: str, declared: Iterable[Finalizer]) -> Finalizer:

@@ -8,7 +8,7 @@ from opkit._core.api.body import Raw, identity
 from opkit._core.api.protocol import optional_request
 from opkit._core.api.resource import Resource
 from opkit._core.safe_text import safe_repr
-from opkit._runtime.children.manifests import is_eviction
+from opkit._runtime.children.rules.manifests import is_eviction
 from opkit.errors import ApiError, NotFound
 
 _NAME = re.compile(r"[A-Za-z][-A-Za-z0-9_.]*")

@@ -24,7 +24,7 @@ from opkit._runtime.handlers.values import Event, Memo, Requeue, Secondary
 from opkit._runtime.recorder.recorder import event as make_event
 from opkit._runtime.recorder.recorder import event_action_of
 from opkit._runtime.writer.own_writes import as_known
-lazy from opkit._runtime.children.cross_namespace import CrossNamespaceChildren
+lazy from opkit._runtime.children.sync.cross_namespace import CrossNamespaceChildren
 lazy from opkit._runtime.handlers.blocking_cluster import BlockingCluster
 lazy from opkit._runtime.handlers.cluster import Cluster
 lazy from opkit._runtime.handlers.external import BlockingExternal, External

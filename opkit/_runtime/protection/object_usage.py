@@ -15,7 +15,7 @@ from opkit._core.api.resource import TrackedResource
 from opkit._core.api.watch import WatchOptions
 from opkit._core.bounded_dict import BoundedDict
 from opkit._runtime.cache.store import Store, first_body
-from opkit._runtime.children.cross_namespace import has_orphaned_anchor
+from opkit._runtime.children.sync.cross_namespace import has_orphaned_anchor
 from opkit._runtime.protection.protector import Protector
 from opkit._runtime.protection.usage_graph import Cycles, Node, in_use_finalizers, waiting_lineage
 from opkit._runtime.writer.writer import Writer

@@ -9,9 +9,9 @@ from opkit._core.api.marks import KEEP_ANNOTATION
 from opkit._core.api.resource import TrackedResource
 from opkit._logging import get_logger
 from opkit._runtime.cache.store import Change, ChangeType, Store
-from opkit._runtime.children.decisions import is_own, is_released
-from opkit._runtime.children.marks import RETAINED, is_cross_namespace, owner_in_origin, read_marks
-from opkit._runtime.children.marks import Relation as Kinship
+from opkit._runtime.children.rules.decisions import is_own, is_released
+from opkit._runtime.children.rules.marks import RETAINED, is_cross_namespace, owner_in_origin, read_marks
+from opkit._runtime.children.rules.marks import Relation as Kinship
 from opkit._runtime.sources.secondary import Key, Lookup, Name, Relate
 
 logger = get_logger("opkit.secondary")

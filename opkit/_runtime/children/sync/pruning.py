@@ -18,21 +18,21 @@ from opkit._core.config.operator_name import is_assigned
 from opkit._logging import get_logger
 from opkit._runtime.children import writes
 from opkit._runtime.children.call import ObjectCall
-from opkit._runtime.children.decisions import (
+from opkit._runtime.children.owner_changes import has_changed
+from opkit._runtime.children.reports import describe
+from opkit._runtime.children.rules.decisions import (
     PruneAction,
     PruneContext,
     decide_prune,
     decide_unshared,
     is_pruned_only_in_tests,
 )
-from opkit._runtime.children.manifests import ChildKey, key_of
-from opkit._runtime.children.marks import Marks, is_retained_by_policy, read_marks
-from opkit._runtime.children.owner_changes import has_changed
-from opkit._runtime.children.reports import describe
+from opkit._runtime.children.rules.manifests import ChildKey, key_of
+from opkit._runtime.children.rules.marks import Marks, is_retained_by_policy, read_marks
 from opkit._runtime.children.state import Relabeled
 from opkit._runtime.writer.writer import ObjectGone
 from opkit.errors import ApiError, Conflict, NotFound, NotSynced, is_not_leading
-lazy from opkit._runtime.children.cross_namespace import CrossNamespaceChildren, Failures, lacks_namespace
+lazy from opkit._runtime.children.sync.cross_namespace import CrossNamespaceChildren, Failures, lacks_namespace
 
 logger = get_logger("opkit.objects")
 

@@ -13,8 +13,8 @@ from opkit._core.api.body import Raw, finalizers, identity, metadata
 from opkit._core.api.protocol import optional_request
 from opkit._core.api.resource import CRDS, Resource, ResourceSelector
 from opkit._runtime.children.call import Definitions, ObjectCall, selector_of_kind
-from opkit._runtime.children.cross_namespace import CrossNamespaceChildren
-from opkit._runtime.children.own_finalizers import finalizer_name
+from opkit._runtime.children.rules.own_finalizers import finalizer_name
+from opkit._runtime.children.sync.cross_namespace import CrossNamespaceChildren
 from opkit._runtime.dynamic.kinds import DynamicKinds
 from opkit._runtime.dynamic.record import MAX_KINDS, kind_of
 from opkit._runtime.dynamic.watch import DynamicWatch, Need

@@ -17,12 +17,12 @@ from opkit._core.api.secret_errors import redact_marked
 from opkit._kubemodel.builtin_resources import is_builtin
 from opkit._runtime.children import writes
 from opkit._runtime.children.call import ObjectCall
-from opkit._runtime.children.cross_namespace import CrossNamespaceChildren
-from opkit._runtime.children.marks import Relation
 from opkit._runtime.children.owner_changes import check_unchanged
-from opkit._runtime.children.ownership import Ownership
 from opkit._runtime.children.reports import describe
+from opkit._runtime.children.rules.marks import Relation
+from opkit._runtime.children.rules.ownership import Ownership
 from opkit._runtime.children.sync import replacement_rules as rules
+from opkit._runtime.children.sync.cross_namespace import CrossNamespaceChildren
 from opkit.errors import AlreadyExists, ApiError, Conflict, NotFound, TemporaryError
 
 # Attempts to delete a child that keeps changing.

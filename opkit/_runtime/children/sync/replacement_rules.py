@@ -17,9 +17,9 @@ from opkit._core.api.resource import Resource
 from opkit._kubemodel.builtin_resources import is_builtin
 from opkit._kubemodel.field_sets import path_of
 from opkit._runtime.apply.field_record import content_of, record_key, with_record
-from opkit._runtime.children.decisions import ChildOptions, WriteAction, decide_write
-from opkit._runtime.children.marks import HELM_POLICY_ANNOTATION, RETAINED, Marks, Relation, has_keep_policy
-from opkit._runtime.children.ownership import Author
+from opkit._runtime.children.rules.decisions import ChildOptions, WriteAction, decide_write
+from opkit._runtime.children.rules.marks import HELM_POLICY_ANNOTATION, RETAINED, Marks, Relation, has_keep_policy
+from opkit._runtime.children.rules.ownership import Author
 from opkit._runtime.writer.field_managers import is_only_applied_by
 from opkit._runtime.writer.kind_schemas import omit_all
 from opkit._runtime.writer.rejections import causes_of, is_parse_error, is_validation_error, places_of

@@ -2,8 +2,8 @@
 
 from collections.abc import Mapping
 
-from opkit._runtime.children.decisions import ChildOptions
-from opkit._runtime.children.manifests import ChildKey
+from opkit._runtime.children.rules.decisions import ChildOptions
+from opkit._runtime.children.rules.manifests import ChildKey
 from opkit.errors import InvalidValue
 
 _Children = Mapping[ChildKey, ChildOptions]

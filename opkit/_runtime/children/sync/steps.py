@@ -24,10 +24,11 @@ from opkit._runtime.apply.no_op_applies import Comparison
 from opkit._runtime.children import comparer, writes
 from opkit._runtime.children.call import CRD_KIND, Definitions, ObjectCall
 from opkit._runtime.children.collector_wait import FinalizerPostponed
-from opkit._runtime.children.copied_marks import CopiedMarks
 from opkit._runtime.children.copies import remove_applied_finalizers, without_copies
-from opkit._runtime.children.decisions import ChildOptions, WriteAction, decide_write, is_deleted_with_owner
-from opkit._runtime.children.manifests import (
+from opkit._runtime.children.reports import describe
+from opkit._runtime.children.rules.copied_marks import CopiedMarks
+from opkit._runtime.children.rules.decisions import ChildOptions, WriteAction, decide_write, is_deleted_with_owner
+from opkit._runtime.children.rules.manifests import (
     ChildKey,
     Listed,
     add_owner,
@@ -39,7 +40,7 @@ from opkit._runtime.children.manifests import (
     retained_names,
     unpack,
 )
-from opkit._runtime.children.marks import (
+from opkit._runtime.children.rules.marks import (
     HELM_POLICY_ANNOTATION,
     Marks,
     Relation,
@@ -47,13 +48,12 @@ from opkit._runtime.children.marks import (
     is_cross_namespace,
     is_retained_by_policy,
 )
-from opkit._runtime.children.ownership import Ownership, has_same_marks
-from opkit._runtime.children.reports import describe
+from opkit._runtime.children.rules.ownership import Ownership, has_same_marks
 from opkit._runtime.children.sync.pruning import Pruner
 from opkit._runtime.writer.field_managers import is_only_applied_by
 from opkit._runtime.writer.writer import version_of
 from opkit.errors import AlreadyExists, ApiError, Conflict, InvalidType, InvalidValue, NotFound, is_not_leading
-lazy from opkit._runtime.children.cross_namespace import CrossNamespaceChildren, Failures
+lazy from opkit._runtime.children.sync.cross_namespace import CrossNamespaceChildren, Failures
 lazy from opkit._runtime.children.sync.recorded_kinds import KindRecord
 lazy from opkit._runtime.children.sync.replacement import Replacement
 lazy from opkit._runtime.children.sync.replacement_rules import rejects_content, with_digest

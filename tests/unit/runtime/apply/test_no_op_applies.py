@@ -11,7 +11,7 @@ import pytest
 import opkit
 from opkit._apiserver.writes.options import Options
 from opkit._client.injected.writes import parse_write
-from opkit._runtime.children.ownership import Ownership
+from opkit._runtime.children.rules.ownership import Ownership
 from tests.support.internals import ProcessConnection, SimulatedCluster
 
 APPS = ("example.com", "v1", "apps")

@@ -5,7 +5,7 @@ import itertools
 
 import pytest
 
-from opkit._runtime.children.decisions import (
+from opkit._runtime.children.rules.decisions import (
     ChildOptions,
     PruneAction,
     PruneContext,
@@ -13,7 +13,7 @@ from opkit._runtime.children.decisions import (
     decide_prune,
     decide_write,
 )
-from opkit._runtime.children.marks import Marks, Relation
+from opkit._runtime.children.rules.marks import Marks, Relation
 
 OWNER = Relation.OWNER
 OWNED = Marks(controller=OWNER, has_reference=True, synced_for=OWNER, group="g")

@@ -8,7 +8,7 @@ import pytest
 from kubernetes import client as k8s
 
 import opkit
-from opkit._runtime.children.manifests import check_selectors
+from opkit._runtime.children.rules.manifests import check_selectors
 from tests.support.drift_cases import manifest
 
 pytestmark = pytest.mark.rule("7.24")

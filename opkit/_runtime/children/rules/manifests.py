@@ -19,7 +19,7 @@ from opkit._core.api.resource import Resource, checked_name
 from opkit._core.api.watch import MetadataBody
 from opkit._crd.library_objects import is_library_object
 from opkit._crd.objects import Object, as_json, body_of, is_built, is_foreign
-from opkit._runtime.children.marks import (
+from opkit._runtime.children.rules.marks import (
     HELM_POLICY_ANNOTATION,
     RELEASED,
     RETAINED,

@@ -6,7 +6,7 @@ from collections.abc import Collection
 from typing import NamedTuple
 
 from opkit._core.api.children import obsolete_label_value
-from opkit._runtime.children.marks import RELEASED, RETAINED, Marks, Relation
+from opkit._runtime.children.rules.marks import RELEASED, RETAINED, Marks, Relation
 
 _SAME_NAME = (Relation.OWNER, Relation.PREDECESSOR)
 

@@ -27,10 +27,10 @@ from opkit._logging import get_logger
 from opkit._registry.plan.parts import ANCHORS
 from opkit._runtime.children import writes
 from opkit._runtime.children.call import Definitions, ObjectCall
-from opkit._runtime.children.decisions import PruneAction, PruneContext, decide_prune
-from opkit._runtime.children.lifetimes import Lifetime
-from opkit._runtime.children.marks import is_cross_namespace, is_retained_by_policy, read_marks
-from opkit._runtime.children.own_finalizers import finalizer_name
+from opkit._runtime.children.rules.decisions import PruneAction, PruneContext, decide_prune
+from opkit._runtime.children.rules.marks import is_cross_namespace, is_retained_by_policy, read_marks
+from opkit._runtime.children.rules.own_finalizers import finalizer_name
+from opkit._runtime.children.state import Lifetime
 from opkit._runtime.dynamic.record import recorded_kinds
 from opkit._runtime.writer import finalizer_list
 from opkit._runtime.writer.concurrency import map_concurrently

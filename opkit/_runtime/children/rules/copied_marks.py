@@ -14,7 +14,7 @@ from opkit._core.api.external_records import ExternalRecord, is_set, record_key,
 from opkit._core.api.marks import EXTERNAL_PREFIX, PARTS, InManifest, find_mark
 from opkit._core.api.owner_references import qualified_kind, reference_to
 from opkit._core.api.tool_marks import LEFT_OUT
-from opkit._runtime.children.marks import RELEASED, RETAINED
+from opkit._runtime.children.rules.marks import RELEASED, RETAINED
 
 
 @dataclasses.dataclass(eq=False, slots=True)

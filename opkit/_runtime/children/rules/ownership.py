@@ -17,7 +17,7 @@ from opkit._core.api.marks import (
 )
 from opkit._core.api.owner_references import controller_of, has_same_name, qualified_kind, references_of
 from opkit._runtime.apply.field_record import record_key
-from opkit._runtime.children.decisions import (
+from opkit._runtime.children.rules.decisions import (
     ChildOptions,
     PruneAction,
     WriteAction,
@@ -25,8 +25,8 @@ from opkit._runtime.children.decisions import (
     needs_origin,
     would_undo_users_keep,
 )
-from opkit._runtime.children.inherited import with_opt_out
-from opkit._runtime.children.marks import (
+from opkit._runtime.children.rules.inherited import with_opt_out
+from opkit._runtime.children.rules.marks import (
     KEPT,
     RELEASED,
     RETAINED,

@@ -1,0 +1,1 @@
+"""Read the marks of children, and decide whose they are and what is written to them. No I/O."""
