@@ -9,8 +9,7 @@ from typing import Any
 import pydantic
 
 from opkit._core.api.body import Raw
-from opkit._core.api.patch_fields import Path, fields_of, value_at
-from opkit._core.api.patches import same
+from opkit._core.api.patches import Path, fields_of, same, value_at
 from opkit._crd import models
 from opkit._crd.changes import replacement_value, replaces_containers, with_containers
 from opkit._crd.schemas.structural import Schema, field_schema, schema_of

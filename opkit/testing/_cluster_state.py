@@ -11,8 +11,7 @@ from typing import Any, NamedTuple
 from opkit._apiserver.storage.records import Record
 from opkit._apiserver.store import ClusterStore
 from opkit._core.api.body import Raw
-from opkit._core.api.children import is_anchor
-from opkit._core.api.marks import find_mark
+from opkit._core.api.marks import find_mark, is_anchor
 from opkit._core.api.resource import CRDS
 
 Path = tuple[str, ...]

@@ -7,7 +7,7 @@ from opkit._apiserver.validation.field_errors import Found
 from opkit._apiserver.validation.volumes import VOLUME_FIELDS
 from opkit._core.api import quantities
 from opkit._core.api.body import Raw, clone
-from opkit._core.api.patch_fields import value_at
+from opkit._core.api.patches import value_at
 
 _IMMUTABLE = "field is immutable"
 

@@ -1,4 +1,4 @@
-"""Mark the child objects that `cluster.sync` writes: with their group and owner, and with their wrappers."""
+"""Define the wrappers of the children that `cluster.sync` writes, and the names that it gives to groups."""
 
 import dataclasses
 import functools
@@ -6,15 +6,6 @@ import hashlib
 import re
 from typing import Any, get_args, overload
 
-from opkit._core.api.body import Raw, metadata, reference
-from opkit._core.api.marks import (
-    ANCHOR_LABEL,
-    GROUP_LABEL,
-    INSTALLATION_LABEL,
-    KEEP_ANNOTATION,
-    OWNER_LABEL,
-    PROVENANCE_ANNOTATION,
-)
 from opkit._core.api.protocol import Propagation
 from opkit._core.api.selector import is_label_value
 
@@ -160,36 +151,3 @@ def group_label_value(group: str) -> str:
 def obsolete_label_value(label: str) -> str:
     """Return the group label for a child that will be pruned unless another operator restores its label."""
     return group_label_value(f"obsolete {label}")
-
-
-def installation_of(raw: Raw) -> str | None:
-    labels = metadata(raw).get("labels")
-    return labels.get(INSTALLATION_LABEL) if isinstance(labels, dict) else None
-
-
-def annotation_of(raw: Raw, key: str) -> str | None:
-    annotations = metadata(raw).get("annotations")
-    return annotations.get(key) if isinstance(annotations, dict) else None
-
-
-def labeled_owner_of(raw: Raw) -> str | None:
-    """Return the UID in an object's owner label, unless the label was copied from an object with another name."""
-    labels = metadata(raw).get("labels")
-    if not isinstance(labels, dict) or not (uid := labels.get(OWNER_LABEL)):
-        return None
-    provenance = annotation_of(raw, PROVENANCE_ANNOTATION) or ""
-    return str(uid) if f":{reference(raw)}:" in provenance and provenance.endswith(f":{uid}") else None
-
-
-def is_kept(raw: Raw) -> bool:
-    """Return whether a child is marked to outlive its owner."""
-    return annotation_of(raw, KEEP_ANNOTATION) is not None
-
-
-def is_anchor(raw: Raw) -> bool:
-    return ANCHOR_LABEL in (metadata(raw).get("labels") or ())
-
-
-def group_of(raw: Raw) -> str | None:
-    labels = metadata(raw).get("labels")
-    return labels.get(GROUP_LABEL) if isinstance(labels, dict) else None

@@ -1,7 +1,7 @@
 """Name the status fields from which kstatus, and so Helm and Flux, compute an object's health."""
 
 from opkit._core.api.body import Raw, metadata
-from opkit._core.api.patch_fields import value_at
+from opkit._core.api.patches import value_at
 
 READY = "Ready"
 RECONCILING = "Reconciling"

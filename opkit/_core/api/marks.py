@@ -4,6 +4,8 @@ import dataclasses
 import enum
 from typing import Literal
 
+from opkit._core.api.body import Raw, metadata, reference
+
 GROUP_LABEL = "opkit/group"
 """The `cluster.sync` call that manages a child."""
 INSTALLATION_LABEL = "opkit/installation"
@@ -129,3 +131,36 @@ def find_mark(part: str, key: object) -> Mark | None:
     if not (isinstance(key, str) and key.startswith("opkit/")):
         return None
     return _BY_KEY.get((part, key)) or _BY_KEY.get((part, key[: key.find("-") + 1]))
+
+
+def group_of(raw: Raw) -> str | None:
+    labels = metadata(raw).get("labels")
+    return labels.get(GROUP_LABEL) if isinstance(labels, dict) else None
+
+
+def installation_of(raw: Raw) -> str | None:
+    labels = metadata(raw).get("labels")
+    return labels.get(INSTALLATION_LABEL) if isinstance(labels, dict) else None
+
+
+def labeled_owner_of(raw: Raw) -> str | None:
+    """Return the UID in an object's owner label, unless the label was copied from an object with another name."""
+    labels = metadata(raw).get("labels")
+    if not isinstance(labels, dict) or not (uid := labels.get(OWNER_LABEL)):
+        return None
+    provenance = annotation_of(raw, PROVENANCE_ANNOTATION) or ""
+    return str(uid) if f":{reference(raw)}:" in provenance and provenance.endswith(f":{uid}") else None
+
+
+def annotation_of(raw: Raw, key: str) -> str | None:
+    annotations = metadata(raw).get("annotations")
+    return annotations.get(key) if isinstance(annotations, dict) else None
+
+
+def is_kept(raw: Raw) -> bool:
+    """Return whether a child is marked to outlive its owner."""
+    return annotation_of(raw, KEEP_ANNOTATION) is not None
+
+
+def is_anchor(raw: Raw) -> bool:
+    return ANCHOR_LABEL in (metadata(raw).get("labels") or ())

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from opkit._core.api.body import Raw, is_deleting, metadata, reference
-from opkit._core.api.children import is_kept, labeled_owner_of
+from opkit._core.api.marks import is_kept, labeled_owner_of
 from opkit.errors import AlreadyExists, AlreadyOwned
 
 

@@ -1,11 +1,47 @@
-"""Work out the effect of merge patches (RFC 7386) and JSON patches (RFC 6902) on decoded JSON."""
+"""Split merge patches (RFC 7386) into fields, and work out what they and JSON patches (RFC 6902) do to a body."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
-from opkit._core.api.body import without_nulls
+from opkit._core.api.body import Raw, without_nulls
 
 _MISSING = sentinel("_MISSING")
+
+Path = tuple[str, ...]
+Fields = dict[Path, Any]
+
+
+def fields_of(patch: Raw, prefix: Path = ()) -> Iterator[tuple[Path, Any]]:
+    """Yield the path and the value of each field in a merge patch. A list is one field."""
+    for key, value in patch.items():
+        if isinstance(value, dict) and value:
+            yield from fields_of(value, (*prefix, key))
+        else:
+            yield (*prefix, key), value
+
+
+def patch_of(fields: Fields) -> Raw:
+    patch: Raw = {}
+    for (*parents, name), value in fields.items():
+        parent = patch
+        for key in parents:
+            parent = parent.setdefault(key, {})
+        parent[name] = value
+    return patch
+
+
+def without(patch: Raw, paths: Collection[Path]) -> Raw:
+    return patch_of({path: value for path, value in fields_of(patch) if path not in paths})
+
+
+def value_at(body: Any, path: Iterable[str]) -> Any:
+    for key in path:
+        body = body.get(key) if isinstance(body, dict) else None
+    return body
+
+
+def dotted(path: Path) -> str:
+    return ".".join(map(str, path))
 
 
 def merged(body: Any, patch: Any, *, keeps_nulls: bool = False) -> Any:
@@ -104,9 +140,6 @@ def _named(value: Any) -> dict[str, Any]:
     return {str(key): _named(item) for key, item in value.items()} if isinstance(value, dict) and value else _ALL
 
 
-_Path = tuple[str, ...]
-
-
 def _at(body: Any, steps: Sequence[str]) -> Any:
     for step in steps:
         body = body.get(step, _MISSING) if isinstance(body, dict) else _MISSING
@@ -126,14 +159,14 @@ def _named_by_operations(operations: Any) -> dict[str, Any]:
     return named
 
 
-def _with_path(named: dict[str, Any], path: _Path) -> dict[str, Any]:
+def _with_path(named: dict[str, Any], path: Path) -> dict[str, Any]:
     """Add the field at `path`, with everything below it, to a nested dict of the fields that a patch writes."""
     if named is _ALL or not path:
         return _ALL
     return {**named, path[0]: _with_path(named.get(path[0], {}), path[1:])}
 
 
-def _path_before_index(pointer: str) -> _Path:
+def _path_before_index(pointer: str) -> Path:
     """Return the steps of a JSON pointer up to the first list index. Lists are compared as a whole."""
     steps = _steps(pointer)
     for position, step in enumerate(steps):

@@ -10,8 +10,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from opkit._core.api.body import LEAVES, Raw
-from opkit._core.api.patch_fields import Path, fields_of, value_at
-from opkit._core.api.patches import same
+from opkit._core.api.patches import Path, fields_of, same, value_at
 from opkit._crd.write_back.readings import ObjectReadings, Reading
 from opkit._crd.write_back.snapshots import Snapshot, is_pydantic, leaves, serial_of, take_snapshot
 lazy from opkit._crd.write_back.merge import Merge

@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterator, Sequence
 from typing import Any
 
 from opkit._core.api.body import Raw, finalizers, metadata
-from opkit._core.api.patch_fields import value_at
+from opkit._core.api.patches import value_at
 from opkit._registry.predicates.defaults import DefaultFilter
 
 _DEFAULT_PREFIX = "kopf.zalando.org"

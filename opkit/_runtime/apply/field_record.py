@@ -13,8 +13,7 @@ from collections.abc import Collection, Iterator
 from typing import Any
 
 from opkit._core.api.body import Raw
-from opkit._core.api.children import annotation_of
-from opkit._core.api.marks import FIELDS_PREFIX, find_mark
+from opkit._core.api.marks import FIELDS_PREFIX, annotation_of, find_mark
 
 # These are part of the stored format. A port's number and a mount's path identify it, although it has a name too.
 _ITEM_KEYS = ("mountPath", "devicePath", "containerPort", "port", "name", "ip", "topologyKey", "type", "key", "id")

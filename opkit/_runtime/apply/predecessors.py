@@ -9,8 +9,7 @@ the server's defaults. It keeps only those of the other clients.
 from collections.abc import Callable, Collection
 
 from opkit._core.api.body import Raw, metadata
-from opkit._core.api.children import group_of, installation_of
-from opkit._core.api.marks import GROUP_LABEL, INSTALLATION_LABEL, PROVENANCE_ANNOTATION
+from opkit._core.api.marks import GROUP_LABEL, INSTALLATION_LABEL, PROVENANCE_ANNOTATION, group_of, installation_of
 from opkit._kubemodel import field_sets
 from opkit._kubemodel.field_sets import FieldPath
 from opkit._runtime.apply.field_record import record_key, recorded_part

@@ -11,8 +11,7 @@ from collections.abc import Awaitable, Iterable, Sequence
 
 from opkit._client.transport.retries import is_version_on_create
 from opkit._core.api.body import Raw, identity, metadata, reference
-from opkit._core.api.children import annotation_of
-from opkit._core.api.marks import DIGEST_ANNOTATION
+from opkit._core.api.marks import DIGEST_ANNOTATION, annotation_of
 from opkit._core.safe_text import escape_line
 from opkit._logging import get_logger
 from opkit._runtime.apply.field_record import with_record

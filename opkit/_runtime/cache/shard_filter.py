@@ -5,8 +5,7 @@ import urllib.parse
 from collections.abc import Callable, Iterable
 
 from opkit._core.api.body import Raw, identity, metadata
-from opkit._core.api.children import annotation_of, group_of, is_kept
-from opkit._core.api.marks import PROVENANCE_ANNOTATION
+from opkit._core.api.marks import PROVENANCE_ANNOTATION, annotation_of, group_of, is_kept
 from opkit._core.api.owner_references import controller_of
 from opkit._core.sharding import shard_of
 

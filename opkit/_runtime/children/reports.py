@@ -6,13 +6,13 @@ from collections.abc import Callable, Iterator
 
 from opkit._client.transport.retries import has_unknown_outcome
 from opkit._core.api.body import Raw, identity, is_deleting, metadata, reference
-from opkit._core.api.children import annotation_of
 from opkit._core.api.marks import (
     INSTALLATION_LABEL,
     KEEP_ANNOTATION,
     OWNER_KIND_ANNOTATION,
     OWNER_LABEL,
     PROVENANCE_ANNOTATION,
+    annotation_of,
 )
 from opkit._core.api.owner_references import AlreadyTaken, already_owned, controller_of, qualified_kind
 from opkit._core.api.resource import Resource

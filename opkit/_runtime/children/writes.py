@@ -13,8 +13,7 @@ from collections.abc import Sequence
 import msgspec
 
 from opkit._core.api.body import Body, Raw, identity, is_deleting, metadata, reference
-from opkit._core.api.children import annotation_of, is_kept
-from opkit._core.api.marks import KEEP_ANNOTATION, OWNER_LABEL, PROVENANCE_ANNOTATION
+from opkit._core.api.marks import KEEP_ANNOTATION, OWNER_LABEL, PROVENANCE_ANNOTATION, annotation_of, is_kept
 from opkit._core.api.owner_references import (
     AlreadyTaken,
     already_owned,

@@ -4,8 +4,7 @@ import functools
 from collections.abc import Collection
 
 from opkit._core.api.body import Raw
-from opkit._core.api.children import annotation_of
-from opkit._core.api.marks import KINDS_PREFIX
+from opkit._core.api.marks import KINDS_PREFIX, annotation_of
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.config.operator_name import dns_label
 from opkit._runtime.writer.annotation_patch import annotating

@@ -7,8 +7,7 @@ lazy import pydantic
 
 from opkit._core.api.body import Raw, clone, map_at
 from opkit._core.api.external_records import is_set, stored_id
-from opkit._core.api.patch_fields import Path, fields_of, value_at
-from opkit._core.api.patches import combined, merged, same
+from opkit._core.api.patches import Path, combined, fields_of, merged, same, value_at
 from opkit._core.api.watch import MetadataBody
 from opkit._core.api.yaml_dumps import DumpableDict
 from opkit._core.reconcile.external_fields import ExternalFields

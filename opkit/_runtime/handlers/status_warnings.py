@@ -8,8 +8,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 from opkit._core.api.body import Raw
-from opkit._core.api.patch_fields import value_at
-from opkit._core.api.patches import merged, would_change
+from opkit._core.api.patches import merged, value_at, would_change
 from opkit._core.safe_text import escape_line
 from opkit._crd.objects import Object, as_json, is_model
 from opkit._logging import get_logger

@@ -8,8 +8,7 @@ from typing import Any
 
 from opkit._client.transport.retries import is_denied_by_admission, is_transient
 from opkit._core.api.body import Raw, serialize
-from opkit._core.api.patch_fields import Path, fields_of, patch_of
-from opkit._core.api.patches import would_change
+from opkit._core.api.patches import Path, fields_of, patch_of, would_change
 from opkit._runtime.writer.rejections import causes_of, is_parse_error
 from opkit.errors import ApiError, Invalid
 

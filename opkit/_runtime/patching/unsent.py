@@ -12,8 +12,7 @@ from typing import Any
 from opkit._client.transport.retries import is_transient
 from opkit._core.api.body import Raw, identity
 from opkit._core.api.conditions import Conditions, applied, stored
-from opkit._core.api.patch_fields import Path, dotted, fields_of, patch_of, without
-from opkit._core.api.patches import merged, same, would_change
+from opkit._core.api.patches import Path, dotted, fields_of, merged, patch_of, same, without, would_change
 from opkit._core.api.resource import Resource
 from opkit._core.reconcile.report import Subject
 from opkit._logging import get_logger

@@ -4,8 +4,7 @@ import abc
 from collections.abc import Collection, Hashable, Iterable, Set
 
 from opkit._core.api.body import Raw, identity, is_deleting, metadata, name_of, reference
-from opkit._core.api.children import annotation_of, is_kept, labeled_owner_of
-from opkit._core.api.marks import KEEP_ANNOTATION
+from opkit._core.api.marks import KEEP_ANNOTATION, annotation_of, is_kept, labeled_owner_of
 from opkit._core.api.resource import TrackedResource
 from opkit._logging import get_logger
 from opkit._runtime.cache.store import Change, ChangeType, Store

@@ -6,8 +6,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from opkit._core.api.body import Raw
-from opkit._core.api.patch_fields import Path, patch_of, value_at
-from opkit._core.api.patches import with_written_fields
+from opkit._core.api.patches import Path, patch_of, value_at, with_written_fields
 
 OwnWrite = tuple[Any, Raw]
 """The payload of a run's write to the handled object, decoded or as JSON text, and the server's response."""

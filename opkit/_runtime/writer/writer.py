@@ -18,8 +18,7 @@ from typing import Any, Protocol
 
 from opkit._client.transport.retries import has_unknown_outcome, is_unparsable, own_conflict
 from opkit._core.api.body import Raw, identity, metadata, reference
-from opkit._core.api.patch_fields import value_at
-from opkit._core.api.patches import accounts_for_changes, would_change
+from opkit._core.api.patches import accounts_for_changes, value_at, would_change
 from opkit._core.api.protocol import ClusterApi, PatchType, Propagation
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.api.secret_errors import redact_marked

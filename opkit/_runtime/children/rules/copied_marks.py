@@ -9,9 +9,8 @@ from collections.abc import Sequence
 from typing import Any
 
 from opkit._core.api.body import Raw, identity, metadata, reference
-from opkit._core.api.children import annotation_of, labeled_owner_of
 from opkit._core.api.external_records import ExternalRecord, is_set, record_key, stored_id
-from opkit._core.api.marks import EXTERNAL_PREFIX, PARTS, InManifest, find_mark
+from opkit._core.api.marks import EXTERNAL_PREFIX, PARTS, InManifest, annotation_of, find_mark, labeled_owner_of
 from opkit._core.api.owner_references import qualified_kind, reference_to
 from opkit._core.api.tool_marks import LEFT_OUT
 from opkit._runtime.children.rules.marks import RELEASED, RETAINED

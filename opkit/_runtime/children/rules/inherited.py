@@ -3,7 +3,7 @@
 from collections.abc import Collection, Mapping
 
 from opkit._core.api.body import Raw, finalizers
-from opkit._core.api.children import annotation_of
+from opkit._core.api.marks import annotation_of
 from opkit._core.api.owner_references import references_of
 from opkit._core.api.tool_marks import LEFT_OUT, TOOL_MARKS
 from opkit._kubemodel.field_sets import FieldPath, path_of

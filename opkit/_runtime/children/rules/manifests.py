@@ -7,11 +7,12 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from opkit._core.api.body import Body, Raw, metadata, reference
-from opkit._core.api.children import CreateOnly, Recreated, Retained, is_kept
+from opkit._core.api.children import CreateOnly, Recreated, Retained
 from opkit._core.api.marks import (
     PARTS,
     InManifest,
     find_mark,
+    is_kept,
 )
 from opkit._core.api.owner_references import already_owned, controller_of, has_same_name
 from opkit._core.api.protocol import Propagation

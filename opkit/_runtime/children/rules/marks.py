@@ -11,13 +11,17 @@ import re
 from typing import NamedTuple
 
 from opkit._core.api.body import Raw, identity, metadata, reference
-from opkit._core.api.children import DATA_KINDS, annotation_of, group_of, installation_of, labeled_owner_of
+from opkit._core.api.children import DATA_KINDS
 from opkit._core.api.marks import (
     GROUP_LABEL,
     INSTALLATION_LABEL,
     KEEP_ANNOTATION,
     OWNER_KIND_ANNOTATION,
     PROVENANCE_ANNOTATION,
+    annotation_of,
+    group_of,
+    installation_of,
+    labeled_owner_of,
 )
 from opkit._core.api.owner_references import controller_of, has_same_name, qualified_kind, reference_to, references_of
 from opkit._core.api.resource import Resource

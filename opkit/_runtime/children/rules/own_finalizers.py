@@ -3,8 +3,8 @@
 from collections.abc import Callable, Collection
 
 from opkit._core.api.body import Raw, finalizers, metadata
-from opkit._core.api.children import CHILDREN_FINALIZER, IN_USE_INFIX, group_of
-from opkit._core.api.marks import GROUP_LABEL
+from opkit._core.api.children import CHILDREN_FINALIZER, IN_USE_INFIX
+from opkit._core.api.marks import GROUP_LABEL, group_of
 from opkit._core.api.owner_references import qualified_kind
 from opkit._core.api.resource import Resource
 from opkit._core.config.operator_name import dns_label

@@ -4,7 +4,6 @@ import dataclasses
 from typing import NamedTuple
 
 from opkit._core.api.body import Raw, identity, metadata
-from opkit._core.api.children import annotation_of
 from opkit._core.api.marks import (
     DIGEST_ANNOTATION,
     GROUP_LABEL,
@@ -14,6 +13,7 @@ from opkit._core.api.marks import (
     OWNER_LABEL,
     OWNERSHIP_MARKS,
     PROVENANCE_ANNOTATION,
+    annotation_of,
 )
 from opkit._core.api.owner_references import controller_of, has_same_name, qualified_kind, references_of
 from opkit._runtime.apply.field_record import record_key

@@ -16,8 +16,7 @@ from typing import Any, Literal
 
 from opkit._client.transport.retries import has_unknown_outcome
 from opkit._core.api.body import Raw, finalizers, identity, is_deleting, metadata, reference
-from opkit._core.api.children import annotation_of
-from opkit._core.api.marks import ANCHOR_LABEL, OWNER_LABEL
+from opkit._core.api.marks import ANCHOR_LABEL, OWNER_LABEL, annotation_of
 from opkit._core.api.namespace_patterns import matches
 from opkit._core.api.owner_references import reference_to, references_of
 from opkit._core.api.protocol import ClusterApi, optional_request

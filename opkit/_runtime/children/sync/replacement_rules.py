@@ -10,8 +10,8 @@ from collections.abc import Iterator
 from typing import Any
 
 from opkit._core.api.body import Raw, finalizers, metadata
-from opkit._core.api.children import IN_USE_INFIX, annotation_of
-from opkit._core.api.marks import DIGEST_ANNOTATION
+from opkit._core.api.children import IN_USE_INFIX
+from opkit._core.api.marks import DIGEST_ANNOTATION, annotation_of
 from opkit._core.api.protocol import Propagation
 from opkit._core.api.resource import Resource
 from opkit._kubemodel.builtin_resources import is_builtin

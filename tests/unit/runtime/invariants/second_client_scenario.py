@@ -3,7 +3,7 @@
 import copy
 
 from opkit._apiserver.writes.options import DeleteOptions, Options
-from opkit._core.api.patch_fields import patch_of
+from opkit._core.api.patches import patch_of
 from tests.unit.runtime.invariants.oracle import is_going
 from tests.unit.runtime.invariants.scenario import FAULTS, Scenario
 from tests.unit.runtime.invariants.second_client_handlers import crd, owner_reference, registry_of, value_at

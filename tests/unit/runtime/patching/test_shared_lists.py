@@ -8,7 +8,7 @@ import kubernetes
 import pytest
 
 import opkit
-from opkit._core.api.patch_fields import patch_of, value_at
+from opkit._core.api.patches import patch_of, value_at
 from tests.unit.runtime.patching.test_stale_patches import Status
 
 pytestmark = pytest.mark.rule("7.34")
