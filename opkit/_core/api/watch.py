@@ -82,7 +82,9 @@ class WatchOptions(NamedTuple):
 
     def selects(self, raw: Raw) -> bool:
         """Return whether a whole object matches both selectors."""
-        return self.selects_labels(raw) and (self.field_selector is None or _fields(self.field_selector).matches(raw))
+        if self.label_selector is not None and not self.selects_labels(raw):
+            return False
+        return self.field_selector is None or _fields(self.field_selector).matches(raw)
 
     def selects_labels(self, raw: Raw) -> bool:
         return self.label_selector is None or _labels(self.label_selector).matches(metadata(raw).get("labels"))

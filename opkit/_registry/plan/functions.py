@@ -65,7 +65,7 @@ def compile_handler(declaration: Declaration, role: HandlerRole, problems: Probl
         clients=signature.clients,
         typed=signature.typed,
         takes_all=signature.takes_all,
-        is_global=_is_global(function),
+        module_globals=globals_of(function) if _is_global(function) else None,
         resource_class=_named_class(declaration),
     )
 

@@ -38,16 +38,16 @@ class Handler:
     """The parameters that receive the object, or a part of it, as a typed model."""
     takes_all: bool = False
     """Whether the signature has `**kwargs`, so that all available arguments are passed."""
-    is_global: bool = False
-    """Whether the function is a module global, which is looked up again for each call."""
+    module_globals: dict[str, Any] | None = dataclasses.field(default=None, repr=False)
+    """Set if the function is a module global, which is looked up again for each call."""
     resource_class: type | None = None
     """The class with which the decorator names the resource, if it uses one."""
 
     def resolve(self) -> Callable[..., Any]:
         """Return the function to call. It is looked up in its module each time, so that tests can patch it."""
-        if self.is_global:
+        if self.module_globals is not None:
             # If the name was deleted from the module, use the declared function.
-            found: Callable[..., Any] = globals_of(self.function).get(self.function.__name__, self.function)
+            found: Callable[..., Any] = self.module_globals.get(self.function.__name__, self.function)
             return found
         return self.function
 

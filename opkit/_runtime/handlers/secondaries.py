@@ -222,7 +222,8 @@ class Secondaries:
                 member.dynamic.release(uid)
                 self._unwatched_reads.release(uid)
             for reader in member._readers:
-                reader.release(uid)
+                if not (reader.is_owned and reader.is_cached):  # watched children need nothing for one call
+                    reader.release(uid)
         if uid not in self._store:
             self.forget(uid)
 

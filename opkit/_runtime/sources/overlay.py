@@ -82,18 +82,16 @@ class Overlay:
         `keys` are those under which the primary object's secondary objects are stored. A lookup limits the responses
         that are added.
         """
-        if not self._namespaces:
-            return self._existing(cached)
-        found = {
-            name_of(raw): raw
-            for raw in cached
-            if (newer := self._get(name_of(raw))) is None or not self.is_ahead(newer)
-        }
-        for key in keys:
-            found |= {name: raw for name, raw in self._under(key, lookup).items() if self.is_ahead(raw)}
-        return self._existing(found.values())
-
-    def _existing(self, found: Iterable[Raw]) -> list[Raw]:
+        found: Iterable[Raw] = cached
+        if self._namespaces:
+            by_name = {
+                name_of(raw): raw
+                for raw in cached
+                if (newer := self._get(name_of(raw))) is None or not self.is_ahead(newer)
+            }
+            for key in keys:
+                by_name |= {name: raw for name, raw in self._under(key, lookup).items() if self.is_ahead(raw)}
+            found = by_name.values()
         deleted = self._deleted
         return [
             raw for raw in found if (uid := identity(raw)) not in deleted or (version_number(raw) or 0) > deleted[uid]
