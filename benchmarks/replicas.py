@@ -27,7 +27,7 @@ import yaml
 from opkit._client.remote import RemoteCluster
 from opkit._core.api.resource import Resource
 from opkit.errors import NotFound
-from opkit.testing._kube import KubeServer
+from opkit.testing._servers.kube import KubeServer
 from tests.support.fault_proxy import FaultProxy
 
 CONFIGMAPS = Resource("", "v1", "configmaps", kind="ConfigMap")

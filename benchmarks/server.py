@@ -15,9 +15,9 @@ from typing import Any
 
 import aiohttp
 
-from opkit.testing._crds import permissive_crd
-from opkit.testing._embedded import EmbeddedCluster
-from opkit.testing._kube import KubeServer, assets_from_environment
+from opkit.testing._crds.install import permissive_crd
+from opkit.testing._servers.embedded import EmbeddedCluster
+from opkit.testing._servers.kube import KubeServer, assets_from_environment
 
 # Concurrent writes: enough to keep the server busy on two cores.
 _CONCURRENT = 16

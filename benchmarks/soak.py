@@ -36,8 +36,8 @@ from opkit._core.api.resource import ResourceSelector
 from opkit._core.reconcile.triggers import Trigger
 from opkit._runtime.observers.observer import Observer
 from opkit.errors import ApiError
-from opkit.testing._crds import permissive_crd
-from opkit.testing._kube import KubeServer
+from opkit.testing._crds.install import permissive_crd
+from opkit.testing._servers.kube import KubeServer
 
 GROUP = "soak.opkit.dev"
 NAMES = 60

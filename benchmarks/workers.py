@@ -23,7 +23,7 @@ from pathlib import Path
 
 from benchmarks.replicas import CONFIGMAPS, together
 from opkit._client.remote import RemoteCluster
-from opkit.testing._kube import KubeServer
+from opkit.testing._servers.kube import KubeServer
 
 # Seconds until the claims of a killed worker expire.
 HOLD = 5.0

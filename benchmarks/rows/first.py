@@ -10,9 +10,9 @@ from pathlib import Path
 from benchmarks.measures import Goal, Row
 from benchmarks.options import Options
 from benchmarks.process import environment, running
+from opkit._apiserver.embedded.server import embedded_server
 from opkit._apiserver.faults import Fault, FaultPlan
-from opkit._apiserver.http.embedded import embedded_server
-from opkit.testing._crds import permissive_crd
+from opkit.testing._crds.install import permissive_crd
 
 _GOALS = (Goal("check", 0.25),)
 

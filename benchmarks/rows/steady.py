@@ -31,7 +31,7 @@ from benchmarks.peers.children import RESOURCES
 from benchmarks.process import Process, cpu_of
 from benchmarks.server import Server, serving
 from benchmarks.usage import requests_in
-from opkit.testing._kube import assets_from_environment
+from opkit.testing._servers.kube import assets_from_environment
 
 _FULL = 2_000
 

@@ -20,7 +20,7 @@ from benchmarks.options import Options
 from benchmarks.process import PeerFailed
 from benchmarks.server import Server, serving
 from benchmarks.usage import requests_in
-from opkit.testing._kube import assets_from_environment
+from opkit.testing._servers.kube import assets_from_environment
 
 _GOALS = (Goal("wall per object, growth", 1.25), Goal("memory per object, growth", 1.25))
 

@@ -29,7 +29,7 @@ from benchmarks.process import PeerFailed, running
 from benchmarks.rows.work import finished
 from benchmarks.server import Server
 from opkit._endpoints.webhooks import pki
-from opkit.testing._ports import free_port
+from opkit.testing._servers.ports import free_port
 
 _STYLES = ("async", "sync")
 _WEBHOOKS = tuple(itertools.product(("validate", "mutate"), _STYLES))

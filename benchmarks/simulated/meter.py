@@ -18,7 +18,7 @@ from opkit._apiserver import topology
 from opkit._apiserver.cluster import SimulatedCluster
 from opkit._apiserver.storage.pages import ListPage
 from opkit._sharedqueue.backends.memory import MemoryBackend
-from opkit.testing._recorder import Recorder
+from opkit.testing._cluster.recorder import Recorder
 
 # The methods of a shared queue that are one request to its database. In memory, none of them suspends.
 _QUEUE_REQUESTS = ("put", "take", "extend", "done", "reclaim", "cancel", "waiting", "counts")

@@ -8,7 +8,7 @@ import click
 
 from opkit._cli.signals import on_signals
 from opkit.errors import ApiError, OpkitError
-lazy from opkit._apiserver.http.embedded import embedded_server
+lazy from opkit._apiserver.embedded.server import embedded_server
 lazy from opkit._cli.embedded.kubeconfig import copy_kubeconfig
 
 

@@ -26,7 +26,7 @@ from opkit._cli.run_options.variables import DEV_OPTIONS, reject_unknown_variabl
 from opkit._cli.signals import on_signals
 from opkit._endpoints.server.address import LOOPBACK, Address, parse_address
 from opkit._generate.manifests.workload import UI_PORT
-lazy from opkit._apiserver.http.embedded import embedded_server
+lazy from opkit._apiserver.embedded.server import embedded_server
 lazy from opkit._cli.embedded.kubeconfig import written_kubeconfig
 lazy from opkit._cli.embedded.webhooks import WebhookClient
 lazy from opkit._cli.reload.contents import ManifestApplier

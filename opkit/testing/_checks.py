@@ -14,8 +14,12 @@ from opkit._core.reconcile.triggers import Trigger
 from opkit._registry.plan.plan import Plan
 from opkit._runtime.observers.observer import Write
 from opkit.errors import NotFound
-from opkit.testing._cluster_edits import describe
-from opkit.testing._cluster_state import (
+from opkit.testing._cluster.edits import describe
+from opkit.testing._cluster.history import History, Step, by_name, copied
+from opkit.testing._cluster.manifests import Manifests
+from opkit.testing._cluster.recorder import Recorder
+from opkit.testing._cluster.references import Reference, Target
+from opkit.testing._cluster.state import (
     EVENT_KINDS,
     RandomValues,
     State,
@@ -25,13 +29,9 @@ from opkit.testing._cluster_state import (
     snapshot,
 )
 from opkit.testing._harness import Harness
-from opkit.testing._history import History, Step, by_name, copied
-from opkit.testing._manifests import Manifests
-from opkit.testing._process import PERIODIC, RESYNCS, Process, time_for_intervals
-from opkit.testing._recorder import Recorder
-from opkit.testing._references import Reference, Target
-from opkit.testing._sources import HandlerModules
-from opkit.testing._virtual_time import VirtualLoop
+from opkit.testing._loading.sources import HandlerModules
+from opkit.testing._operator.process import PERIODIC, RESYNCS, Process, time_for_intervals
+from opkit.testing._time.loop import VirtualLoop
 lazy from opkit.testing._schema_check.check import check_schema as run_check
 
 # Steps that only advance time or choose the test's user. A kill after one equals a kill before the next step.

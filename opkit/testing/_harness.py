@@ -16,26 +16,26 @@ from opkit._core.api import namespace_patterns
 from opkit._core.config.settings import Settings
 from opkit._registry.plan.simulated_webhooks import registration
 from opkit.errors import OpkitError
-from opkit.testing._crds import define
+from opkit.testing._cluster.history import History
+from opkit.testing._cluster.recorder import Recorder
+from opkit.testing._crds.guesses import named_resources
+from opkit.testing._crds.install import define
 from opkit.testing._failures import verify
-from opkit.testing._guesses import named_resources
-from opkit.testing._hints import about_loads, about_threads, with_causes
-from opkit.testing._history import History
-from opkit.testing._hooks import MethodCall
-from opkit.testing._load_once import ModuleNames
-from opkit.testing._observations import Records
-from opkit.testing._process import Process
+from opkit.testing._loading.load_once import ModuleNames
+from opkit.testing._loading.sources import HandlerModules, Handlers, Paths, locate, reject_further_handlers
+from opkit.testing._operator.hints import about_loads, about_threads, with_causes
+from opkit.testing._operator.observations import Records
+from opkit.testing._operator.process import Process
+from opkit.testing._operator.webhooks import WebhookControls, WebhookTransport
 from opkit.testing._real_io.thread_pools import intercept_shutdown
-from opkit.testing._recorder import Recorder
-from opkit.testing._sleep import no_real_sleep
-from opkit.testing._sockets import LoopWithoutSockets, explained
-from opkit.testing._sources import HandlerModules, Handlers, Paths, locate, reject_further_handlers
-from opkit.testing._virtual_time import VirtualLoop
-from opkit.testing._wall_clock import START
-from opkit.testing._webhooks import WebhookControls, WebhookTransport
-lazy from opkit.testing._kopf import KopfGlobals
-lazy from opkit.testing._rbac import Authorizer, GeneratedRoles
+from opkit.testing._requests.hooks import MethodCall
+from opkit.testing._time.loop import VirtualLoop
+from opkit.testing._time.sleep import no_real_sleep
+from opkit.testing._time.sockets import LoopWithoutSockets, explained
+from opkit.testing._time.wall_clock import START
+lazy from opkit.testing._operator.kopf_globals import KopfGlobals
 lazy from opkit.testing._real_io.loop import RealIOLoop
+lazy from opkit.testing._requests.rbac import Authorizer, GeneratedRoles
 
 STARTUP_TIMEOUT = 600.0
 """The virtual seconds for which a test's request waits for the startup handlers, if it needs a webhook."""

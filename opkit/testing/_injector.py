@@ -26,20 +26,20 @@ from opkit._core.reconcile.triggers import Trigger
 from opkit._endpoints.metrics.samples import read
 from opkit._endpoints.metrics.values import value_of
 from opkit.testing import _checks
-from opkit.testing._cluster_edits import as_received
-from opkit.testing._connection import ProcessConnection
+from opkit.testing._cluster.edits import as_received
+from opkit.testing._cluster.history import recorded
+from opkit.testing._cluster.manifests import Manifests
+from opkit.testing._cluster.references import Reference, ResourceName, UnknownResource
 from opkit.testing._failures import REQUEUE_HINT, NotSettled
-from opkit.testing._gates import Gates
 from opkit.testing._harness import STARTUP_TIMEOUT, Harness
-from opkit.testing._history import recorded
-from opkit.testing._hooks import InterceptedConnection, MethodCall
-from opkit.testing._load_once import ModuleNames
-from opkit.testing._manifests import Manifests
-from opkit.testing._observations import Scheduled, describe_work, scheduled_in
-from opkit.testing._process import PERIODIC, RESYNCS, Process, copy_of
-from opkit.testing._references import Reference, ResourceName, UnknownResource
-from opkit.testing._sources import HandlerModules, Handlers, Paths
-from opkit.testing._virtual_time import VirtualLoop
+from opkit.testing._loading.load_once import ModuleNames
+from opkit.testing._loading.sources import HandlerModules, Handlers, Paths
+from opkit.testing._operator.gates import Gates
+from opkit.testing._operator.observations import Scheduled, describe_work, scheduled_in
+from opkit.testing._operator.process import PERIODIC, RESYNCS, Process, copy_of
+from opkit.testing._requests.connection import ProcessConnection
+from opkit.testing._requests.hooks import InterceptedConnection, MethodCall
+from opkit.testing._time.loop import VirtualLoop
 lazy from opkit.testing._real_io.resources import disconnect
 
 

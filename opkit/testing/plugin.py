@@ -131,7 +131,7 @@ def pytest_configure(config: pytest.Config) -> None:
         "the operator could meet, without comparing the field paths in ignore",
     )
     if config.getoption("--opkit-rbac"):
-        from opkit.testing._usage import REQUESTS
+        from opkit.testing._requests.usage import REQUESTS
 
         _check_file(config.invocation_params.dir / config.getoption("--opkit-rbac"))
         REQUESTS.is_on = True
@@ -164,7 +164,7 @@ def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
     if not file:
         return
     from opkit._generate.rbac.usage import as_file
-    from opkit.testing._usage import REQUESTS
+    from opkit.testing._requests.usage import REQUESTS
 
     # pytest-xdist workers pass their requests to the main process, which finishes last and writes the file.
     output = getattr(session.config, "workeroutput", None)
@@ -196,7 +196,7 @@ def pytest_terminal_summary(terminalreporter: Any, config: pytest.Config) -> Non
 def pytest_testnodedown(node: Any) -> None:
     """Merge the API requests that a pytest-xdist worker recorded for `--opkit-rbac`."""
     if seen := getattr(node, "workeroutput", {}).get("opkit_rbac"):
-        from opkit.testing._usage import REQUESTS
+        from opkit.testing._requests.usage import REQUESTS
 
         REQUESTS.merge(seen)
 
@@ -251,8 +251,8 @@ def replicas(request: pytest.FixtureRequest) -> "Iterator[Callable[..., testing.
 @contextlib.contextmanager
 def _factory[T](request: pytest.FixtureRequest, kind: Callable[..., T]) -> Iterator[Callable[..., T]]:
     """Yield a factory of `kind` objects that uses the test's directory and random seed, and the ini options."""
-    from opkit.testing._load_once import module_names
-    from opkit.testing._sources import HandlerModules, locate, reject_further_handlers
+    from opkit.testing._loading.load_once import module_names
+    from opkit.testing._loading.sources import HandlerModules, locate, reject_further_handlers
 
     callspec = getattr(request.node, "callspec", None)
     seed = callspec.params.get(_SEED, 0) if callspec is not None else 0
@@ -312,7 +312,7 @@ def embedded_cluster() -> "Iterator[testing.EmbeddedCluster]":
 @pytest.fixture(scope="session")
 def kube_cluster() -> "Iterator[testing.KubeServer]":
     """Run a real kube-apiserver and etcd for the session. It has `.url`, `.token` and `.kubeconfig`."""
-    from opkit.testing._kube import assets_from_environment
+    from opkit.testing._servers.kube import assets_from_environment
 
     assets = assets_from_environment()
     if assets is None:

@@ -8,7 +8,7 @@ import kopf
 import pytest
 
 import opkit
-from opkit._apiserver.http.embedded import embedded_server
+from opkit._apiserver.embedded.server import embedded_server
 
 if TYPE_CHECKING:
     from opkit import Settings

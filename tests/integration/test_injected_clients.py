@@ -12,8 +12,8 @@ import urllib3
 from kubernetes import client as k8s
 
 import opkit
+from opkit._apiserver.embedded.server import embedded_server
 from opkit._apiserver.faults import FaultPlan
-from opkit._apiserver.http.embedded import embedded_server
 from tests.support.client import eventually
 
 SECONDARY = ("configmaps", "replicasets")

@@ -9,7 +9,7 @@ import pytest
 import urllib3
 
 import opkit
-from opkit._apiserver.http.embedded import embedded_server
+from opkit._apiserver.embedded.server import embedded_server
 from tests.support.client import eventually
 
 

@@ -6,8 +6,8 @@ import kopf
 import pytest
 
 import opkit
+from opkit._apiserver.embedded.server import embedded_server
 from opkit._apiserver.faults import FaultPlan
-from opkit._apiserver.http.embedded import embedded_server
 
 
 def counter(name, count, **meta):

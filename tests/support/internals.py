@@ -2,12 +2,12 @@
 
 from opkit._apiserver.cluster import SimulatedCluster
 from opkit._apiserver.store import ClusterStore
-from opkit.testing._connection import ProcessConnection
-from opkit.testing._crds import permissive_crd
-from opkit.testing._gates import Gates
-from opkit.testing._ports import free_port
-from opkit.testing._process import Process
-from opkit.testing._virtual_time import RealSleep, VirtualLoop
+from opkit.testing._crds.install import permissive_crd
+from opkit.testing._operator.gates import Gates
+from opkit.testing._operator.process import Process
+from opkit.testing._requests.connection import ProcessConnection
+from opkit.testing._servers.ports import free_port
+from opkit.testing._time.loop import RealSleep, VirtualLoop
 
 __all__ = [
     "ClusterStore",

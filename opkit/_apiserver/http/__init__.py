@@ -1,1 +1,1 @@
-"""Serve the in-memory store over HTTP as the embedded API server. Start reading at `server`."""
+"""Serve the in-memory store over HTTP. Start reading at `server`."""

@@ -13,9 +13,9 @@ from pathlib import Path
 
 import click
 
-from opkit._apiserver.http import manifests
-from opkit._apiserver.http.embedded import Reservation, embedded_server
-from opkit._apiserver.http.server_thread import ServerThread, in_own_thread
+from opkit._apiserver.embedded import manifests
+from opkit._apiserver.embedded.server import Reservation, embedded_server
+from opkit._apiserver.embedded.server_thread import ServerThread, in_own_thread
 from opkit._apiserver.storage.records import Record
 from opkit._apiserver.store import ClusterStore
 from opkit._cli.connection_options import embedded_environment

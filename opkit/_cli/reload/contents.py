@@ -9,7 +9,7 @@ import asyncio
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
-from opkit._apiserver.http.manifests import (
+from opkit._apiserver.embedded.manifests import (
     ManifestError,
     apply,
     apply_deferred,

@@ -15,9 +15,9 @@ from opkit._cli.output import report_errors
 from opkit._files.crd_files import crds_in
 from opkit._logging import get_logger
 from opkit._registry.plan.plan import Plan
-lazy from opkit._apiserver.http import manifests
-lazy from opkit._apiserver.http.embedded import reserve
-lazy from opkit._apiserver.http.manifests import files_in
+lazy from opkit._apiserver.embedded import manifests
+lazy from opkit._apiserver.embedded.manifests import files_in
+lazy from opkit._apiserver.embedded.server import reserve
 lazy from opkit._cli.embedded.server import Embedded
 lazy from opkit._generate.crds.supplied_crds import check_supplied_crds
 

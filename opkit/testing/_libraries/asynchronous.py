@@ -12,8 +12,8 @@ from opkit._client.injected.clients import OnWrite
 from opkit._client.injected.writes import is_rejection, parse_write
 from opkit._client.transport.fence import Fence, is_write
 from opkit._core.api.secret_errors import is_secret_path, redacted_response
-from opkit.testing._http.messages import Response
 from opkit.testing._libraries.destination import SERVER, Destination, destination_of, no_connections
+from opkit.testing._requests.http.messages import Response
 
 
 def redirected(session: Any) -> Any:

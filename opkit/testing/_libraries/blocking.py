@@ -8,7 +8,7 @@ import urllib3
 lazy import requests
 
 from opkit.testing._libraries.destination import Destination, destination_of
-lazy from opkit.testing._http.messages import Response
+lazy from opkit.testing._requests.http.messages import Response
 
 
 def redirected(pools: Any) -> Any:

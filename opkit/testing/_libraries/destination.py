@@ -16,12 +16,12 @@ import yaml
 from opkit._apiserver.store import ClusterStore
 from opkit._core.timing.clock import time_of_day
 from opkit.testing._callers import caller
-from opkit.testing._developer import KUBECONFIG
-from opkit.testing._usage import Attributes
-from opkit.testing._virtual_time import VirtualLoop
-lazy from opkit.testing._http import client, messages
-lazy from opkit.testing._http.client import Connection
-lazy from opkit.testing._http.messages import Request, Response, respond
+from opkit.testing._libraries.developer import KUBECONFIG
+from opkit.testing._requests.usage import Attributes
+from opkit.testing._time.loop import VirtualLoop
+lazy from opkit.testing._requests.http import client, messages
+lazy from opkit.testing._requests.http.client import Connection
+lazy from opkit.testing._requests.http.messages import Request, Response, respond
 
 SERVER = "http://simulated-cluster.invalid"
 """The address of the simulated cluster, as in kubeconfig.yaml."""

@@ -21,10 +21,10 @@ from typing import Any, cast
 import httpx
 import yaml
 
-from opkit.testing._developer import KUBECONFIG
 from opkit.testing._libraries.destination import Destination, current_destination, destination_of, no_connections
-from opkit.testing._sockets import LoopWithoutSockets
-from opkit.testing._virtual_time import VirtualLoop
+from opkit.testing._libraries.developer import KUBECONFIG
+from opkit.testing._time.loop import VirtualLoop
+from opkit.testing._time.sockets import LoopWithoutSockets
 
 # Virtual seconds that a blocking call may wait while the operator can't run.
 _BLOCKING_TIMEOUT = 60.0

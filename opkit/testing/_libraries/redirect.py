@@ -14,9 +14,9 @@ from types import ModuleType
 from typing import Any, NamedTuple
 
 from opkit._registry.loader.import_hook import patching_modules
-from opkit.testing._developer import KUBECONFIG, current_kubeconfig
 from opkit.testing._libraries.destination import SERVER, Destination, Process, delivering, no_connections
-from opkit.testing._usage import Attributes
+from opkit.testing._libraries.developer import KUBECONFIG, current_kubeconfig
+from opkit.testing._requests.usage import Attributes
 lazy from opkit.testing._libraries import asynchronous, kr8s_client
 lazy from opkit.testing._libraries.blocking import pykube_send, redirected
 

@@ -12,8 +12,8 @@ from typing import Any
 
 from opkit._runtime.handlers.stacks import frames_of_task, is_opkit_code
 from opkit.testing._callers import is_library_code, module_of, user_line
-from opkit.testing._collectors import current_process
-from opkit.testing._virtual_time import NumberedTask, VirtualLoop
+from opkit.testing._loading.collectors import current_process
+from opkit.testing._time.loop import NumberedTask, VirtualLoop
 
 _CREATE_TASK = VirtualLoop.create_task.__code__
 

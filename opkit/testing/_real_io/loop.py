@@ -21,14 +21,14 @@ from time import perf_counter
 from typing import Any
 
 from opkit.testing._callers import calling_line, current_handler, is_debugging, waiting_frame
-from opkit.testing._collectors import current_process
-from opkit.testing._jobs import Job, Workers, call_into, in_handler_thread
+from opkit.testing._loading.collectors import current_process
 from opkit.testing._real_io.futures import Kind, Recorded, RecordedTask, Wait, running_task, waits_of
 from opkit.testing._real_io.holds import LIKELY, Hold, Holds
 from opkit.testing._real_io.process_pools import call_as_pickled, pickles_calls
 from opkit.testing._real_io.resources import Resources, borrowed
 from opkit.testing._real_io.thread_pools import ThreadPools, is_named_pool
-from opkit.testing._virtual_time import VirtualLoop
+from opkit.testing._time.jobs import Job, Workers, call_into, in_handler_thread
+from opkit.testing._time.loop import VirtualLoop
 
 # Real seconds between two checks of what the handlers wait for.
 _TICK = 0.02

@@ -14,7 +14,7 @@ from opkit._registry.loader.source_files import file_of
 from opkit._registry.plan.parts import Handler
 from opkit.testing._callers import is_user_code
 from opkit.testing._fakes import is_mock
-from opkit.testing._rerun import is_watched, replacements
+from opkit.testing._loading.rerun import is_watched, replacements
 
 _POOLS = (concurrent.futures.ProcessPoolExecutor, concurrent.futures.InterpreterPoolExecutor)
 

@@ -21,10 +21,10 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from opkit._runtime.handlers.stacks import frames_of_thread
-from opkit.testing._collectors import current_process
-from opkit.testing._jobs import THREAD_NAME, in_handler_thread
+from opkit.testing._loading.collectors import current_process
 from opkit.testing._real_io.thread_pools import ThreadPools
-from opkit.testing._sockets import add_if_remote
+from opkit.testing._time.jobs import THREAD_NAME, in_handler_thread
+from opkit.testing._time.sockets import add_if_remote
 
 # The functions in which a pool's thread waits for work. An executor's work is tracked by its futures.
 _POOL_FUNCTIONS = (queue.Queue.get.__code__, concurrent.futures.thread._worker.__code__)

@@ -21,8 +21,8 @@ from typing import Any
 from opkit._runtime.handlers.stacks import is_opkit_code
 from opkit._runtime.threads import OwnExecutor
 from opkit.testing._callers import module_of
-from opkit.testing._collectors import current_process
-from opkit.testing._jobs import Job
+from opkit.testing._loading.collectors import current_process
+from opkit.testing._time.jobs import Job
 
 # The attributes of a pool that change as it is used.
 STATE = ("_broken", "_idle_semaphore", "_shutdown", "_shutdown_lock", "_threads", "_work_queue")

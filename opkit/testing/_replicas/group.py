@@ -33,16 +33,16 @@ from opkit._registry.registry import Registry
 from opkit._runtime.observers.observer import FilteredEvent, Observer
 from opkit.errors import OpkitError
 from opkit.testing._failures import REQUEUE_HINT, NotSettled
-from opkit.testing._gates import Gates
 from opkit.testing._harness import STARTUP_TIMEOUT, Harness
-from opkit.testing._load_once import ModuleNames
-from opkit.testing._process import PERIODIC, RESYNCS, Process
+from opkit.testing._loading.load_once import ModuleNames
+from opkit.testing._loading.sources import HandlerModules, Handlers, Paths, reject_further_handlers
+from opkit.testing._operator.gates import Gates
+from opkit.testing._operator.process import PERIODIC, RESYNCS, Process
+from opkit.testing._operator.webhooks import REFUSED
 from opkit.testing._replicas.leases import Lease
 from opkit.testing._replicas.network import Network, NetworkConnection, SimulatedApiServer, Timeline
 from opkit.testing._replicas.replica import Replica
-from opkit.testing._sources import HandlerModules, Handlers, Paths, reject_further_handlers
-from opkit.testing._virtual_time import call_outside_running_loop
-from opkit.testing._webhooks import REFUSED
+from opkit.testing._time.loop import call_outside_running_loop
 
 # Resources that any replica may write at any time: those of leader election, and Events.
 _FREE = frozenset({"leases", "selfsubjectaccessreviews", "events"})

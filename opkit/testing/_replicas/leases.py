@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from opkit.testing._cluster_edits import ClusterEdits
+from opkit.testing._cluster.edits import ClusterEdits
 
 _LEASES = "leases.coordination.k8s.io"
 

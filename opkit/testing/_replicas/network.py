@@ -32,10 +32,10 @@ from opkit._core.api.resource import CRDS, Resource, ResourceSelector
 from opkit._runtime.handlers.run import current_run
 from opkit._runtime.protection.usage_graph import is_in_use_finalizer
 from opkit.errors import ApiError
-from opkit.testing._connection import ProcessConnection
-from opkit.testing._guesses import PlaceholderCrds
-from opkit.testing._http.timeouts import response_timeout
-from opkit.testing._usage import REQUESTS
+from opkit.testing._crds.guesses import PlaceholderCrds
+from opkit.testing._requests.connection import ProcessConnection
+from opkit.testing._requests.http.timeouts import response_timeout
+from opkit.testing._requests.usage import REQUESTS
 
 
 class Timeline:

@@ -9,10 +9,10 @@ from collections.abc import Callable, Sequence
 from opkit._core.reconcile.report import Call
 from opkit._core.reconcile.triggers import Trigger
 from opkit._runtime.operator import Operator
-from opkit.testing._process import Process
-from opkit.testing._recorder import Recorder, is_call_of
+from opkit.testing._cluster.recorder import Recorder, is_call_of
+from opkit.testing._operator.process import Process
 from opkit.testing._replicas.network import Channel, Network
-from opkit.testing._virtual_time import VirtualLoop
+from opkit.testing._time.loop import VirtualLoop
 
 # Seconds until a container that exited is restarted.
 _RESTART = 1.0

@@ -14,8 +14,8 @@ from collections.abc import Callable, Iterator
 
 from opkit._core.api.body import Raw
 from opkit.errors import ApiError, OpkitError
-from opkit.testing._cluster_state import MISSING, Difference, RandomValues, differences
-from opkit.testing._references import Handle
+from opkit.testing._cluster.references import Handle
+from opkit.testing._cluster.state import MISSING, Difference, RandomValues, differences
 from opkit.testing._schema_check.comparisons import (
     collisions,
     leftovers,

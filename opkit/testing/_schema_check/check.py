@@ -21,9 +21,9 @@ from opkit._core.api.patches import merged
 from opkit._crd.type_caches import clear_type_caches
 from opkit.errors import ApiError, OpkitError
 from opkit.testing._callers import is_user_code
-from opkit.testing._cluster_state import MISSING, RandomValues, describe_unused, report_unused, snapshot
+from opkit.testing._cluster.manifests import Manifests, read_manifests
+from opkit.testing._cluster.state import MISSING, RandomValues, describe_unused, report_unused, snapshot
 from opkit.testing._harness import Harness
-from opkit.testing._manifests import Manifests, read_manifests
 from opkit.testing._schema_check.attempts import Attempts, Creation, NewTrial, create, learn_schedule
 from opkit.testing._schema_check.comparisons import summary
 from opkit.testing._schema_check.progress import Progress

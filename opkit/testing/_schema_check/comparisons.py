@@ -8,7 +8,7 @@ from typing import Any
 
 from opkit._core.api import quantities
 from opkit._core.api.marks import KEEP_ANNOTATION
-from opkit.testing._cluster_state import MISSING, Difference, Fields, Key, Path, RandomValues, State, differences
+from opkit.testing._cluster.state import MISSING, Difference, Fields, Key, Path, RandomValues, State, differences
 from opkit.testing._schema_check.results import Problem, Result
 from opkit.testing._schema_check.schedule import NEXT_RUN
 

@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from opkit.testing._cluster_state import MISSING
+from opkit.testing._cluster.state import MISSING
 from opkit.testing._schema_check.results import Problem
 from opkit.testing._schema_check.variants import Variant
 

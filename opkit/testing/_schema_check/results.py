@@ -11,7 +11,7 @@ from typing import NamedTuple
 from opkit._core.reconcile.report import Call
 from opkit.errors import InvalidObject, describe, is_permanent, is_temporary, shortened
 from opkit.testing._callers import is_user_code, location
-from opkit.testing._cluster_state import UID, Key, State
+from opkit.testing._cluster.state import UID, Key, State
 
 
 class Problem(NamedTuple):

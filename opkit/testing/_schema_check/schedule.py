@@ -14,7 +14,7 @@ import itertools
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
-from opkit.testing._cluster_state import GENERATE_NAME, Fields, Key, Path, State, varying_paths
+from opkit.testing._cluster.state import GENERATE_NAME, Fields, Key, Path, State, varying_paths
 
 NEXT_RUN = "<next run>"
 """Stands for the part of a run's name that differs each time."""

@@ -12,14 +12,14 @@ from opkit._core.api.body import Raw
 from opkit._core.api.patches import merged
 from opkit._core.reconcile.triggers import Trigger
 from opkit.errors import ApiError
-from opkit.testing._cluster_state import ACTIVITY_KINDS, Key, State
+from opkit.testing._cluster.references import Handle
+from opkit.testing._cluster.state import ACTIVITY_KINDS, Key, State
+from opkit.testing._cluster.statuses import READY
 from opkit.testing._harness import Harness
-from opkit.testing._process import RESYNCS, time_for_intervals
-from opkit.testing._references import Handle
+from opkit.testing._operator.process import RESYNCS, time_for_intervals
 from opkit.testing._schema_check.progress import Progress
 from opkit.testing._schema_check.results import Result, judge
 from opkit.testing._schema_check.schedule import Schedule, Tick, owners_of
-from opkit.testing._statuses import READY
 
 Wait = Callable[[float, bool], bool]
 """Runs the operator until something happens, a deadline passes or, optionally, it is idle. Returns whether it did."""

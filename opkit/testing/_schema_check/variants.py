@@ -11,7 +11,7 @@ from opkit._apiserver.schemas.checks import NOTHING, SchemaValidator
 from opkit._core.api.body import Raw
 from opkit._kubemodel import types
 from opkit.errors import shortened
-from opkit.testing._cluster_state import MISSING
+from opkit.testing._cluster.state import MISSING
 
 Path = tuple[str | int, ...]
 NAME: Path = ("metadata", "name")

@@ -14,11 +14,11 @@ from opkit._core.api.protocol import ApiRequest
 from opkit._core.reconcile.report import Call, Outcome
 from opkit._runtime.handlers.run import current_run
 from opkit.testing._callers import caller
-from opkit.testing._cluster_state import MISSING, Difference, Key, Path, State
+from opkit.testing._cluster.recorder import describe_call
+from opkit.testing._cluster.state import MISSING, Difference, Key, Path, State
 from opkit.testing._failures import NotSettled
-from opkit.testing._hooks import Hooks, Interference, MethodCall, describe_request, is_plain_list
-from opkit.testing._process import Process
-from opkit.testing._recorder import describe_call
+from opkit.testing._operator.process import Process
+from opkit.testing._requests.hooks import Hooks, Interference, MethodCall, describe_request, is_plain_list
 from opkit.testing._search import skips
 from opkit.testing._search.expectations import Comparison, Expectations, find_swapped_value
 from opkit.testing._search.faults import Fault, Outage

@@ -10,11 +10,11 @@ from opkit._apiserver.faults import FaultPlan
 from opkit._core.reconcile.triggers import Trigger
 from opkit._crd.library_objects import is_library_object
 from opkit._registry.plan.parts import Handler, KopfHandler
-from opkit.testing._cluster_state import Key
-from opkit.testing._hooks import Hooks, MethodCall
+from opkit.testing._cluster.state import Key
 from opkit.testing._injector import FakeEventInjector
-from opkit.testing._process import RESYNCS, Process, time_for_intervals
+from opkit.testing._operator.process import RESYNCS, Process, time_for_intervals
 from opkit.testing._real_io.loop import RealIOLoop
+from opkit.testing._requests.hooks import Hooks, MethodCall
 
 RECOVERY_TIME = 600.0
 """The virtual seconds that an operator gets to recover from a fault, unless it has scheduled a run for later."""

@@ -4,7 +4,7 @@ import collections
 import dataclasses
 from collections.abc import Collection, Sequence
 
-from opkit.testing._cluster_state import MISSING, Difference, Key, Path, RandomValues, State, value_at
+from opkit.testing._cluster.state import MISSING, Difference, Key, Path, RandomValues, State, value_at
 from opkit.testing._search.recording import Recording, Step
 from opkit.testing._search.skips import MissedState
 from opkit.testing._search.tracer import Position

@@ -11,9 +11,9 @@ from opkit._core.api.protocol import ApiRequest
 from opkit._core.reconcile.report import Call
 from opkit._runtime.handlers.run import current_run
 from opkit.testing._callers import caller, location
-from opkit.testing._cluster_state import Key, State
-from opkit.testing._hooks import Hooks, Interference, MethodCall, describe_request, has_version
-from opkit.testing._recorder import KOPF
+from opkit.testing._cluster.recorder import KOPF
+from opkit.testing._cluster.state import Key, State
+from opkit.testing._requests.hooks import Hooks, Interference, MethodCall, describe_request, has_version
 from opkit.testing._search.tracer import Position, Tracer
 
 _OWN_FAULTS = {

@@ -6,14 +6,14 @@ from collections.abc import Callable, Collection, Iterator
 from typing import Any
 
 from opkit.testing._callers import location
-from opkit.testing._hooks import Hooks
 from opkit.testing._injector import FakeEventInjector
+from opkit.testing._loading.sources import HandlerModules
+from opkit.testing._requests.hooks import Hooks
 from opkit.testing._search.attempt import Attempt
 from opkit.testing._search.controls import Controls
 from opkit.testing._search.recording import LookAhead, Recording, RecordingHooks
 from opkit.testing._search.tracer import Tracer, Tracing
 from opkit.testing._search.views import Stack, stack_of_test
-from opkit.testing._sources import HandlerModules
 
 _BEHIND = "the operator was down or behind"
 _FURTHER = "the operator was further after an extra run"

@@ -11,8 +11,8 @@ from collections.abc import Callable, Collection, Sequence
 import pytest
 
 from opkit.testing._callers import is_user_code, location
-from opkit.testing._cluster_state import describe_unused
-from opkit.testing._hooks import Hooks
+from opkit.testing._cluster.state import describe_unused
+from opkit.testing._requests.hooks import Hooks
 from opkit.testing._search.attempt import Attempt, name_of
 from opkit.testing._search.expectations import Expectations
 from opkit.testing._search.faults import Fault, faults_of

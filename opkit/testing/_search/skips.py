@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 
 import pytest
 
-from opkit.testing._cluster_state import GENERATION, MISSING, Difference, Key, Path, State, value_at
+from opkit.testing._cluster.state import GENERATION, MISSING, Difference, Key, Path, State, value_at
 from opkit.testing._search.recording import Round
 
 

@@ -13,8 +13,8 @@ from typing import Any
 
 from opkit._core.api.protocol import ApiRequest
 from opkit.testing._callers import caller
-from opkit.testing._cluster_state import ACTIVITY_KINDS, State, snapshot
-from opkit.testing._hooks import Hooks, Interference, MethodCall
+from opkit.testing._cluster.state import ACTIVITY_KINDS, State, snapshot
+from opkit.testing._requests.hooks import Hooks, Interference, MethodCall
 from opkit.testing._search.controls import Controls
 
 Position = tuple[int, int]

@@ -13,8 +13,8 @@ from kubernetes_asyncio import dynamic, watch
 from kubernetes_asyncio.stream import WsApiClient
 
 import opkit
+from opkit._apiserver.embedded.server import embedded_server
 from opkit._apiserver.faults import FaultPlan
-from opkit._apiserver.http.embedded import embedded_server
 from opkit._client.injected.clients import close_clients, make_client
 from opkit.errors import ApiError
 from tests.integration.client.scripted import ScriptedServer, event, json_answer, pause, pod_list, status_answer, stream

@@ -43,7 +43,7 @@ def test_restart_and_compaction_keep_the_address_and_objects(kube_assets):
 
 FOREVER = """
 import sys
-from opkit.testing._kube import KubeServer
+from opkit.testing._servers.kube import KubeServer
 server = KubeServer()
 server.start()
 print(server.port, flush=True)

@@ -7,7 +7,7 @@ import yaml
 
 from opkit import Resource, Settings
 from opkit._registry.plan import webhook_manifests
-from opkit.testing._sources import HandlerModules
+from opkit.testing._loading.sources import HandlerModules
 from tests.support.client import Api, eventually
 from tests.support.internals import free_port
 from tests.support.webhook_cases import CRD, HANDLERS, Cases, WatchCases, thing, things

@@ -6,9 +6,9 @@ import threading
 
 import pytest
 
-from opkit._apiserver.http.embedded import embedded_server
-from opkit._apiserver.http.server_thread import in_own_thread
-from opkit._apiserver.http.state import StateError
+from opkit._apiserver.embedded.server import embedded_server
+from opkit._apiserver.embedded.server_thread import in_own_thread
+from opkit._apiserver.embedded.state import StateError
 
 
 def test_the_store_is_used_in_the_servers_thread():

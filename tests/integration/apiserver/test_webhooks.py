@@ -8,11 +8,11 @@ import pytest
 import yaml
 
 from opkit import Operator
-from opkit._apiserver.http.embedded import embedded_server
+from opkit._apiserver.embedded.server import embedded_server
 from opkit._apiserver.webhooks.transport import install
 from opkit._registry.plan.simulated_webhooks import registration
 from opkit.testing import EmbeddedCluster
-from opkit.testing._sources import HandlerModules
+from opkit.testing._loading.sources import HandlerModules
 from tests.support.client import Api
 from tests.support.internals import SimulatedCluster
 from tests.support.webhook_cases import CRD, HANDLERS, Cases, WatchCases, created, path_of, thing, things

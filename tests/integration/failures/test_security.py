@@ -19,8 +19,8 @@ import pytest
 
 import opkit
 from opkit import Resource
+from opkit._apiserver.embedded.state import StateSaver
 from opkit._apiserver.http.server import ApiServer
-from opkit._apiserver.http.state import StateSaver
 from opkit._client.auth import kubeconfig
 from opkit._client.injected import clients
 from opkit._endpoints import health

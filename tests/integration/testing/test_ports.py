@@ -5,7 +5,7 @@ import socket
 
 import pytest
 
-from opkit.testing import _ports
+from opkit.testing._servers import ports as _ports
 from tests.support.internals import free_port
 
 

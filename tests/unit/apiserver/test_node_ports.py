@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from opkit._apiserver.http import state
+from opkit._apiserver.embedded import state
 from opkit.errors import ApiError
 from tests.unit.apiserver.http.conftest import new_store
 

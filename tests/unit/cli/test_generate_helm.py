@@ -5,7 +5,7 @@ import json
 import pytest
 import yaml
 
-from opkit._apiserver.http.manifests import ManifestError
+from opkit._apiserver.embedded.manifests import ManifestError
 from tests.unit.cli.test_generate import HANDLERS, TYPED, files
 from tests.unit.cli.test_generate_webhooks import CLASSES, CONVERT, validate
 

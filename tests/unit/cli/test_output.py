@@ -6,7 +6,7 @@ import logging
 import pytest
 
 import opkit
-from opkit._apiserver.http.manifests import ManifestError, load
+from opkit._apiserver.embedded.manifests import ManifestError, load
 from opkit._cli import logs, status_client
 from opkit._cli.until_idle import Summary
 from opkit.observer import Call

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from opkit._apiserver.http import state
+from opkit._apiserver.embedded import state
 from opkit._apiserver.writes.options import Options
 from tests.compat import format_1
 from tests.unit.apiserver.http.conftest import new_store

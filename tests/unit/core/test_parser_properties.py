@@ -10,7 +10,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from opkit._apiserver import jsonpath
-from opkit._apiserver.http import manifests
+from opkit._apiserver.embedded import manifests
 from opkit._apiserver.http.protobuf import decoding, wire
 from opkit._core.api import quantities
 from opkit._core.api.selector import FieldSelector, LabelSelector

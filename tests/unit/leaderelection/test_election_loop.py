@@ -13,7 +13,7 @@ from opkit._leaderelection.election_loop import ElectionLoop, LeaseClient, revie
 from opkit._leaderelection.elector import ElectionState, ElectionTimings
 from opkit._leaderelection.lease_lock import LeaseLock
 from opkit.errors import ApiError, StartupError
-from opkit.testing._process import VirtualClock
+from opkit.testing._operator.process import VirtualClock
 from tests.support.internals import ClusterStore, SimulatedCluster, VirtualLoop
 
 TIMES = ElectionTimings()

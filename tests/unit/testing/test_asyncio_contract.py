@@ -1,7 +1,7 @@
 """
 Test the private attributes of asyncio and of thread pools that virtual time depends on.
 
-A failure means that this Python version has changed them: adapt `opkit.testing._virtual_time` or `_real_io`.
+A failure means that this Python version has changed them: adapt `opkit.testing._time.loop` or `_real_io`.
 """
 
 import ast
@@ -16,11 +16,11 @@ from pathlib import Path
 
 import pytest
 
-from opkit.testing import _forgotten_tasks
-from opkit.testing import _virtual_time as virtual
 from opkit.testing._real_io import futures as real_futures
 from opkit.testing._real_io import loop as real_loop
 from opkit.testing._real_io import resources, thread_pools
+from opkit.testing._time import forgotten_tasks
+from opkit.testing._time import loop as virtual
 
 USED = {
     "loop": {
@@ -79,7 +79,7 @@ def test_private_attribute_exists(parts, part, name):
     assert hasattr(parts[part], name), changed(f"a {part} has no {name}")
 
 
-@pytest.mark.parametrize("module", [virtual, real_loop, real_futures, resources, thread_pools, _forgotten_tasks])
+@pytest.mark.parametrize("module", [virtual, real_loop, real_futures, resources, thread_pools, forgotten_tasks])
 def test_every_private_attribute_in_use_is_listed(parts, module):
     tree = ast.parse(Path(module.__file__).read_text())
     names = {node.attr for node in ast.walk(tree) if isinstance(node, ast.Attribute)}

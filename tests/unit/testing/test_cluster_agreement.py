@@ -6,7 +6,7 @@ import pytest
 
 import opkit
 from opkit.testing import Overlap
-from opkit.testing._usage import REQUESTS
+from opkit.testing._requests.usage import REQUESTS
 
 WEBAPPS = ("example.com", "v1", "webapps")
 SECRET = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "child"}}

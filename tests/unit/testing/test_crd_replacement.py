@@ -4,7 +4,7 @@ import pytest
 import yaml
 
 import opkit
-from opkit._apiserver.http.manifests import ManifestError
+from opkit._apiserver.embedded.manifests import ManifestError
 
 ANYTHING = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
 SPEC = {"type": "object", "properties": {"size": {"type": "integer", "default": 3}}}

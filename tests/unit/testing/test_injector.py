@@ -18,8 +18,8 @@ import pytest
 import opkit
 from opkit import Settings, Trigger
 from opkit.testing import Endless, FakeEventInjector, NotSettled
+from opkit.testing._cluster.references import UnknownResource
 from opkit.testing._failures import LeftRunning, RuntimeFailed
-from opkit.testing._references import UnknownResource
 from tests.support import ROOT
 from tests.support.internals import RealSleep
 from tests.support.sizes import SEED, cases
@@ -206,7 +206,7 @@ def test_an_endless_reconcile_loop_is_named(event_injector):
 
 
 def test_endless_work_without_time_passing_raises(event_injector, monkeypatch):
-    monkeypatch.setattr("opkit.testing._virtual_time.MAX_ITERATIONS", 500)
+    monkeypatch.setattr("opkit.testing._time.loop.MAX_ITERATIONS", 500)
 
     async def spins():
         return opkit.success(requeue_after=0)
@@ -584,7 +584,7 @@ def test_real_sleep_in_a_sync_handler_raises_with_its_name():
 def test_thread_that_blocks_in_real_time_raises_with_its_name(monkeypatch):
     import threading
 
-    monkeypatch.setattr("opkit.testing._virtual_time.THREAD_TIMEOUT", 0.05)
+    monkeypatch.setattr("opkit.testing._time.loop.THREAD_TIMEOUT", 0.05)
     event = threading.Event()
 
     def blocks():

@@ -10,7 +10,7 @@ import pytest
 import opkit
 from opkit.errors import StartupError
 from opkit.testing import FakeEventInjector, NotSettled, Overlap, disturb
-from opkit.testing._usage import REQUESTS
+from opkit.testing._requests.usage import REQUESTS
 from tests.support.internals import RealSleep
 from tests.support.sizes import cases, seeds
 

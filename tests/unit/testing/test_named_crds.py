@@ -5,7 +5,7 @@ import os
 import pytest
 
 import opkit
-from opkit._apiserver.http.manifests import ManifestError
+from opkit._apiserver.embedded.manifests import ManifestError
 from opkit.testing import FakeEventInjector
 
 from .test_crds import DEFINITION, HANDLERS, size

@@ -7,7 +7,7 @@ import pytest
 import opkit
 from opkit._generate.rbac.usage import as_file
 from opkit.testing import MissingPermission
-from opkit.testing._usage import REQUESTS
+from opkit.testing._requests.usage import REQUESTS
 
 pytest_plugins = ["pytester"]
 

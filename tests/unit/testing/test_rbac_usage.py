@@ -3,7 +3,7 @@
 import kubernetes
 import pytest
 
-from opkit.testing._usage import REQUESTS
+from opkit.testing._requests.usage import REQUESTS
 
 PRELUDE = """
     import contextlib, threading

@@ -6,7 +6,7 @@ import urllib.parse
 import pytest
 
 from opkit.testing import FakeEventInjector
-from opkit.testing._http.messages import Request, respond
+from opkit.testing._requests.http.messages import Request, respond
 from tests.support.client import JSON, Answer, Api
 from tests.support.webhook_cases import HANDLERS, Cases, things
 
@@ -26,7 +26,7 @@ class InjectorApi(Api):
 @pytest.fixture
 def api(monkeypatch):
     # Some cases add an unknown field on purpose, to compare how it is pruned.
-    monkeypatch.setattr("opkit.testing._webhook_checks._check_known_fields", lambda *_: None)
+    monkeypatch.setattr("opkit.testing._operator.webhook_checks._check_known_fields", lambda *_: None)
     with FakeEventInjector(HANDLERS) as op:
         yield InjectorApi(op)
 

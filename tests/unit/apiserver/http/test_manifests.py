@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from opkit._apiserver.http import manifests
+from opkit._apiserver.embedded import manifests
 from tests.unit.apiserver.http.conftest import DEFINITION, SHOP, new_store
 
 

@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from opkit._apiserver.http import manifests, state
+from opkit._apiserver.embedded import manifests, state
 from opkit._apiserver.storage.watchers import Selection
 from opkit._files import limits
 from opkit._files.json_yaml import load_all
@@ -148,7 +148,7 @@ def test_failed_write_leaves_the_old_state_and_no_temporary_file(store, tmp_path
 WRITER = """
 import sys
 from pathlib import Path
-from opkit._apiserver.http import state
+from opkit._apiserver.embedded import state
 from opkit._apiserver.storage.records import Record
 from opkit._apiserver.kinds.builtin_kinds import builtin_kinds
 kind = next(kind for kind in builtin_kinds() if kind.plural == "namespaces")

@@ -7,7 +7,7 @@ import random
 
 import pytest
 
-from opkit._apiserver.http.manifests import ManifestError
+from opkit._apiserver.embedded.manifests import ManifestError
 from opkit._cli.embedded.webhooks import WebhookClient
 from opkit._cli.reload.contents import ManifestApplier
 from opkit._crd.placeholders import as_placeholder, is_placeholder, permissive_version

@@ -4,7 +4,7 @@ import pytest
 
 import opkit
 from opkit.errors import ApiError
-from opkit.testing._recorder import Recorder
+from opkit.testing._cluster.recorder import Recorder
 from tests.support.internals import Gates, Process, ProcessConnection
 from tests.support.sizes import cases
 

@@ -10,7 +10,7 @@ import pytest
 from kubernetes import client
 
 import opkit
-from opkit.testing._usage import REQUESTS
+from opkit.testing._requests.usage import REQUESTS
 
 POD = {"containers": [{"name": "main", "image": "app:1"}]}
 WORKLOAD = {

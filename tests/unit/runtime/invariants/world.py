@@ -15,7 +15,7 @@ from opkit._apiserver.cluster import bookmark
 from opkit._apiserver.storage.watchers import Selection
 from opkit._core.api.protocol import Mark
 from opkit.observer import Observer
-from opkit.testing._wall_clock import START
+from opkit.testing._time.wall_clock import START
 from tests.support.internals import ClusterStore, Gates, Process, ProcessConnection, VirtualLoop
 from tests.unit.runtime.invariants.handlers import CRD, PLAN, PLAN_CRD, WIDGETS, registry_of
 from tests.unit.runtime.invariants.oracle import Oracle

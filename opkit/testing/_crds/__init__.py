@@ -1,0 +1,1 @@
+"""Give the simulated cluster a test's CRDs, and guess the missing ones."""

@@ -1,0 +1,1 @@
+"""Load a test's handler modules, execute them again for a restart, and unload them."""

@@ -1,0 +1,1 @@
+"""Simulate an operator's process, with its webhooks and kopf handlers, and let a test observe it."""
