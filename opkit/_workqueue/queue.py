@@ -288,17 +288,12 @@ class InMemoryQueue:
             self._chosen_line = None
 
     def next_due(self) -> float | None:
-        if not self._requests or (entry := self._first_line().head()) is None:
-            return None
-        return entry[0]
+        lines = (self._high_line, self._low_line) if self._requests else ()
+        return min([entry[0] for line in lines if (entry := line.head()) is not None], default=None)
 
     def _first_line(self) -> _Line:
         """Return the line with the request that is due first, whatever its priority."""
         high, low = self._high_line, self._low_line
-        if not (low.heap or low.sorted):
-            return high
-        if not (high.heap or high.sorted):
-            return low
         one, other = high.head(), low.head()
         return high if other is None or (one is not None and one < other) else low
 

@@ -6,12 +6,13 @@ Skip an apply, or send it as one write, and try again for as long as opkit can r
 
 import contextlib
 import dataclasses
-import functools
 from collections.abc import Awaitable, Iterable, Sequence
+from typing import cast
 
 from opkit._client.transport.retries import is_version_on_create
 from opkit._core.api.body import Raw, identity, metadata, reference
 from opkit._core.api.marks import DIGEST_ANNOTATION, annotation_of
+from opkit._core.api.protocol import ApiRequest
 from opkit._core.safe_text import escape_line
 from opkit._logging import get_logger
 from opkit._runtime.apply.field_record import with_record
@@ -195,17 +196,13 @@ class _Attempts:
         """Send one server-side apply, with the attempt's precondition added to its metadata."""
         body = attempt.body
         meta = body["metadata"]
-        apply = functools.partial(
-            self.request.writer.server.apply,
-            self.request.resource,
-            meta["name"],
-            meta.get("namespace"),
-            manager=self.request.manager,
-            force=self.request.force and not self._defers_force,
-        )
-        self.request.writer.check_leading()
+        writer, resource, manager = self.request.writer, self.request.resource, self.request.manager
+        force = self.request.force and not self._defers_force
+        apply = ApiRequest("apply", resource, meta["name"], meta.get("namespace"), None, body, manager, force=force)
+        conditional = apply._replace(body={**body, "metadata": {**attempt.precondition, **meta}})
+        writer.check_leading()
         try:
-            return await apply({**body, "metadata": {**attempt.precondition, **meta}})
+            return cast(Raw, await writer.server.send(conditional))
         except ApiError as error:
             if attempt.precondition is not IF_ABSENT or not is_version_on_create(error):
                 raise
@@ -213,8 +210,8 @@ class _Attempts:
         async with self.state.creating:
             if await self._read() is not None:
                 raise Conflict(f"{body.get('kind')} {reference(body)} was created by another request")
-            self.request.writer.check_leading()
-            return await apply(body)
+            writer.check_leading()
+            return cast(Raw, await writer.server.send(apply))
 
     async def _read(self) -> Raw | None:
         live = await read_stored(self.request.writer, self.request.resource, self.request.body)

@@ -19,7 +19,7 @@ from typing import Any, Protocol
 from opkit._client.transport.retries import has_unknown_outcome, is_unparsable, own_conflict
 from opkit._core.api.body import Raw, identity, metadata, reference
 from opkit._core.api.patches import accounts_for_changes, value_at, would_change
-from opkit._core.api.protocol import ClusterApi, PatchType, Propagation
+from opkit._core.api.protocol import ApiRequest, ClusterApi, PatchType, Propagation
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.api.secret_errors import redact_marked
 from opkit._core.api.watch import cached_metadata
@@ -33,6 +33,8 @@ from opkit._runtime.writer.outages import Outages
 from opkit._runtime.writer.rejections import as_invalid
 from opkit.errors import ApiError, Forbidden, NotFound, is_not_leading
 lazy from opkit._client.injected.writes import ClientWrite
+
+_VERSION = ("metadata", "resourceVersion")
 
 
 def version_of(raw: Raw) -> str | None:
@@ -59,13 +61,9 @@ def with_precondition(
         uid = meta.get("uid")
         return [{"op": "test", "path": "/metadata/uid", "value": uid}, *patch] if uid else patch
     field = "uid" if subresource is None and not is_exact else "resourceVersion"
-    if meta.get(field) is None or _has_version(patch):
+    if meta.get(field) is None or value_at(patch, _VERSION):
         return patch
     return {**patch, "metadata": {**(patch.get("metadata") or {}), field: meta[field]}}
-
-
-def _has_version(patch: object) -> bool:
-    return bool(value_at(patch, ("metadata", "resourceVersion")))
 
 
 def is_ours(patch: object, subresource: str | None, bodies: Sequence[Raw], response: Raw) -> bool:
@@ -301,35 +299,33 @@ class Writer:
             check = None
         if target is not None and check is not None and (conflict := check(target)) is not None:
             raise conflict
-        send = functools.partial(
-            self.server.patch, resource, name, namespace, type=type, subresource=subresource, manager=manager
-        )
+        request = ApiRequest("patch", resource, name, namespace, subresource, patch, manager, patch_type=type)
         with self.sending(write, written_by, manager) as exchange:
             if target is None:
-                exchange.response = await send(patch)
+                exchange.response = await self.server.send(request)
             else:
-                exchange.sent, exchange.response = await self._send_pinned(send, write, target, check)
+                exchange.sent, exchange.response = await self._send_pinned(request, target, check)
         return exchange.response
 
     async def _send_pinned(
-        self, send: Callable[[Raw | Sequence[Raw]], Awaitable[Raw]], write: Write, known: Raw, check: _Check | None
+        self, request: ApiRequest, known: Raw, check: _Check | None
     ) -> tuple[Raw | Sequence[Raw], Raw]:
         """
         Send a patch to the object `known`, and never to a recreated one. Retry if only the resource version was stale.
 
         Return the patch with its last precondition, and the response.
         """
-        is_exact = check is not None and write.subresource is None
+        is_exact = check is not None and request.subresource is None
         for tries_left in reversed(range(_TRIES)):
-            pinned = with_precondition(write.body, known, write.subresource, is_exact=is_exact)
+            pinned = with_precondition(request.body, known, request.subresource, is_exact=is_exact)
             try:
-                return pinned, await send(pinned)
+                return pinned, await self.server.send(request._replace(body=pinned))
             except ApiError as error:
-                if error.status not in (409, 422) or own_conflict(error, write.body) or is_unparsable(error):
+                if error.status not in (409, 422) or own_conflict(error, request.body) or is_unparsable(error):
                     raise
                 # The check must not need a permission that the patch alone does not.
-                found = await self.read_after_rejection(error, write.resource, known, may_list=is_exact)
-                if not tries_left or version_of(found) == version_of(known) or _has_version(write.body):
+                found = await self.read_after_rejection(error, request.resource, known, may_list=is_exact)
+                if not tries_left or version_of(found) == version_of(known) or value_at(request.body, _VERSION):
                     raise  # the patch itself was rejected
                 if check is not None and (conflict := check(found)) is not None:
                     raise conflict from None
