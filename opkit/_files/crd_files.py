@@ -3,13 +3,11 @@
 import contextlib
 import os
 import re
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
-from opkit._core.api.resource import ResourceSelector
 from opkit._files import reader
-from opkit._files.generated_crds import is_generated
 
 Warn = Callable[[str], object]
 
@@ -22,9 +20,6 @@ _RENDER = "run `helm template CHART --include-crds > crds.yaml`, and name that f
 _SUFFIXES = (".yaml", ".yml", ".json")
 _BEFORE_DOCUMENT = re.compile(r"^(?=---\s)", re.MULTILINE)
 _IS_CRD = re.compile(rf"""^(kind|\s*"kind"):\s*["']?{_CRD}\b""", re.MULTILINE)
-_CHARTS = ("Chart.yaml", "*/Chart.yaml", "*/*/Chart.yaml")
-_GROUP = re.compile(r"""^ {1,4}group: *["']?([\w.-]+)["']? *$""", re.MULTILINE)
-_NAME = re.compile(r"""\b(?:plural|singular|kind): *["']?(\w+)""")
 
 
 def find_crds(folders: Iterable[Path], warn: Warn) -> Iterator[tuple[Path, dict[str, Any]]]:
@@ -81,36 +76,6 @@ def only_crds(file: Path) -> list[dict[str, Any]]:
     if not all(_IS_CRD.search(part) for _, part in parts):
         return []
     return [crd for line, part in parts for crd in _crds(_parse_named(part, file, line, text))]
-
-
-def check_not_templated(folders: Iterable[Path], missing: Sequence[ResourceSelector]) -> None:
-    """
-    Raise `FileError` if a chart in these directories has a template for the CRD of a `missing` resource.
-
-    A generated template doesn't count: it comes from the handlers, so it has no schema that they lack.
-    """
-    charts = (file.parent for folder in folders for pattern in _CHARTS for file in sorted(folder.glob(pattern)))
-    for file in (file for chart in charts for file in _files_below(chart / "templates", set(), lambda _: None)):
-        try:
-            text = reader.read_text(file)
-        except OSError, reader.FileError:
-            continue
-        for line, part in _parts(text):
-            for selector in missing:
-                if _defines(part, selector) and not is_generated(file, {}):
-                    raise reader.FileError(
-                        f"{file}:{line}: a handler uses {selector}, whose CRD is only in a Helm template; "
-                        "run `helm template CHART --include-crds > crds.yaml`, and pass that file as crds="
-                    )
-
-
-def _defines(template: str, selector: ResourceSelector) -> bool:
-    """Return whether a document in a template is the CRD of a resource. A group that Helm fills in may be any."""
-    if not _IS_CRD.search(template):
-        return False
-    group = _GROUP.search(template)
-    is_other_group = group is not None and selector.group not in (None, group[1])
-    return selector.name in _NAME.findall(template) and not is_other_group
 
 
 def _in_path(path: Path, warn: Warn) -> list[tuple[Path, dict[str, Any]]]:

@@ -8,7 +8,7 @@ from opkit._apiserver.store import ClusterStore
 from opkit._core.api.body import Raw, clone
 from opkit._core.api.resource import CRDS, Resource, ResourceSelector
 from opkit._crd.placeholders import permissive_version
-from opkit._files.crd_files import check_not_templated, distinct_crds, find_crds, is_v1, read_named_crds
+from opkit._files.crd_files import distinct_crds, find_crds, is_v1, read_named_crds
 from opkit._files.generated_crds import is_generated
 from opkit._files.reader import FileError
 from opkit._generate.crds.supplied_crds import check_supplied_crds
@@ -21,7 +21,7 @@ logger = get_logger("opkit.testing")
 
 
 def define(
-    store: ClusterStore, plan: Plan, paths: Iterable[Path], folders: Sequence[Path], used: Sequence[ResourceSelector]
+    store: ClusterStore, plan: Plan, paths: Iterable[Path], folders: Iterable[Path], used: Sequence[ResourceSelector]
 ) -> None:
     """
     Install the CRDs of the operator's `@opkit.resource` classes, those in `paths`, and those found in `folders`.
@@ -59,11 +59,6 @@ def define(
                 f"{file}: the CRD {body['metadata']['name']} has apiVersion {body.get('apiVersion')}, which "
                 "Kubernetes no longer serves; convert it to apiextensions.k8s.io/v1"
             )
-    if missing:
-        try:
-            check_not_templated(folders, missing)
-        except FileError as error:
-            raise ManifestError(str(error)) from None
 
 
 def _usable(found: Iterable[tuple[Path, Raw]]) -> Iterator[tuple[Path, Raw]]:

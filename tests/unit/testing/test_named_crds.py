@@ -67,32 +67,6 @@ def test_a_template_is_refused(event_injector, project, tmp_path, name, text):
         event_injector(handlers, crds=tmp_path / "chart")
 
 
-@pytest.mark.parametrize(
-    ("chart", "text"), [("chart", CONDITIONAL), ("charts/web", CONDITIONAL.replace("x.io", "{{ .Values.group }}"))]
-)
-def test_a_crd_in_a_template_beside_the_handlers_is_not_guessed(event_injector, project, tmp_path, chart, text):
-    files = {f"src/{chart}/templates/crd.yaml": text, f"src/{chart}/Chart.yaml": "name: web", "crds.yaml": DEFINITION}
-    handlers = project(files)
-    with pytest.raises(ManifestError, match=r"crd\.yaml:1: a handler uses webs.*`helm template"):
-        event_injector(handlers)
-    assert size(event_injector(handlers, crds=tmp_path / "crds.yaml")) == 3
-
-
-@pytest.mark.parametrize(
-    "text",
-    [
-        DEPLOYMENT,
-        CONDITIONAL.replace("x.io", "y.io"),
-        CONDITIONAL.replace("webs", "mice").replace("Web", "Mouse"),
-        "{{- /* Made by opkit generate */}}\n" + CONDITIONAL,
-    ],
-    ids=["no CRD", "another group", "another kind", "generated"],
-)
-def test_other_templates_beside_the_handlers_are_ignored(event_injector, project, text):
-    handlers = project({"src/chart/templates/one.yaml": text, "src/chart/Chart.yaml": "name: web"})
-    assert size(event_injector(handlers)) is None
-
-
 def test_a_template_can_not_be_applied(event_injector, project, tmp_path):
     op = event_injector(project({"src/crd.yaml": DEFINITION, "chart/templates/crd.yaml": CONDITIONAL}))
     with pytest.raises(ManifestError, match=r"crd\.yaml.*`helm template"):
