@@ -20,9 +20,10 @@ from opkit._runtime.resource.object_state import ObjectStates, WriteCount
 
 logger = get_logger("opkit.objects")
 
-# This many writes make a loop, unless a pause of that many seconds comes between them.
+# This many writes make a loop, if they fall within a window of these seconds. It goes on until a pause of that length.
 _LIMIT = 12
-_PAUSE = 180.0
+_CHILD_WINDOW = 300.0
+_OWN_WINDOW = 60.0
 
 # One mistake can put every object in a loop. These limit the log within an hour, and `opkit status`.
 _MAX_LOGGED = 10
@@ -76,12 +77,12 @@ class Loops:
 
     def note_update(self, body: Raw, old: Raw) -> None:
         """Count an update of an object that its own reconcile seems to have caused, and that triggers the next."""
-        count = self._count_of(body, "")
+        count = self._count_of(body, "", _OWN_WINDOW)
         count.writes += 1
-        count.last_write = self._now()
         if count.writes > 1:
             self._stats.self_triggered += 1
         if count.writes >= _LIMIT:
+            count.ends = self._now() + _OWN_WINDOW
             problem = (
                 f"{self._name} seems to trigger itself: it keeps running after its own writes, although the spec "
                 "has not changed."
@@ -95,9 +96,9 @@ class Loops:
         child = f"{write.resource.kind} {escape_line(reference(write.response))}"
         try:
             digest, fields = write.digest(), write.changed_fields()
-        except RecursionError:
-            return  # the write has succeeded all the same
-        count = self._count_of(owner, child)
+        except Exception:  # such as a body that is nested too deeply; the write has succeeded all the same
+            return
+        count = self._count_of(owner, child, _CHILD_WINDOW)
         if digest != count.digest:
             cause = "manifest"
         elif identity(write.response) != count.uid:
@@ -107,26 +108,26 @@ class Loops:
         else:
             return
         count.writes += 1
-        count.last_write = self._now()
         count.digest = digest
         count.uid = identity(write.response)
         if count.writes >= _LIMIT:
+            count.ends = self._now() + _CHILD_WINDOW
             self._stats.child_loop_writes[cause] += 1
             self._report(owner, count, cause, f"{self._name} is in a loop through {child}: {_ADVICE[cause]}", fields)
 
     def current(self) -> list[dict[str, str]]:
-        since = self._now() - _PAUSE
-        return [row for count, (uid, row) in self._listed.items() if count.last_write > since and uid in self._objects]
+        now = self._now()
+        return [row for count, (uid, row) in self._listed.items() if count.ends >= now and uid in self._objects]
 
-    def _count_of(self, owner: Raw, child: str) -> WriteCount:
-        """Return the count of a child's writes, or with "" the owner's. A new generation or a pause restarts it."""
+    def _count_of(self, owner: Raw, child: str, window: float) -> WriteCount:
+        """Return the count of a child's writes, or with "" the owner's. A new generation restarts it."""
         state = self._objects[identity(owner)]
         if state.write_counts is None:
             state.write_counts = BoundedDict(_MAX_CHILDREN)
         generation = metadata(owner).get("generation")
         count = state.write_counts.get(child)
-        if count is None or count.generation != generation or self._now() - count.last_write > _PAUSE:
-            count = state.write_counts[child] = WriteCount(generation)
+        if count is None or count.generation != generation or count.ends < self._now():
+            count = state.write_counts[child] = WriteCount(generation, self._now() + window)
         return count
 
     def _report(self, owner: Raw, count: WriteCount, cause: str, problem: str, fields: Sequence[str]) -> None:

@@ -1,10 +1,9 @@
 """Describe a write of a child for the loop detector, and find out which fields it has changed."""
 
 import dataclasses
+import json
 from collections.abc import Iterator
 from typing import Any
-
-import msgspec
 
 from opkit._core.api.body import Raw, metadata
 from opkit._core.api.marks import DIGEST_ANNOTATION, FIELDS_PREFIX
@@ -32,7 +31,7 @@ class ChildWrite:
         return [] if self.before is None else changed_fields(self.before, self.response, self.manifest)
 
     def digest(self) -> int:
-        return hash(msgspec.json.encode(_content(self.manifest), order="deterministic"))
+        return hash(json.dumps(_content(self.manifest), sort_keys=True))
 
 
 def changed_fields(old: Raw, new: Raw, manifest: Raw) -> list[str]:

@@ -10,8 +10,9 @@ class WriteCount:
 
     generation: int | None
     """The generation of the reconciled object."""
+    ends: float
+    """When the count starts again."""
     writes: int = 0
-    last_write: float = 0.0
     digest: int | None = None
     """A hash of the child's last manifest."""
     uid: str = ""

@@ -35,7 +35,7 @@ def printed(status):
 def test_status_lists_a_loop_until_it_ends(status):
     assert "Loops:\ndefault/a: reconcile is in a loop through ConfigMap default/a" in printed(status)
     assert "data.b" in "\n".join(_text_lines(status.request("explain", "widgets", "default", "a")))
-    status.op.advance(180)
+    status.op.advance(300)
     assert "Loops" not in printed(status)
 
 

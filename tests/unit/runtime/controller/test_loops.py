@@ -1,9 +1,11 @@
 """Test the warning about a child that an operator keeps writing, and the many repeated writes that are no loop."""
 
+import asyncio
 import itertools
 import logging
 import secrets
 
+import pydantic
 import pytest
 
 import opkit
@@ -170,6 +172,34 @@ def test_random_password_is_reported_without_its_value(start, loops):
     assert "hush" not in warning and "aHVz" not in warning
 
 
+def test_secret_field_of_a_model_is_counted_like_any_value(event_injector, registry, loops):
+    class Spec(pydantic.BaseModel):
+        token: pydantic.SecretStr
+
+    @opkit.reconcile(APPS, owns=["deployments.apps"], registry=registry)
+    async def reconcile(spec: Spec, cluster):
+        await cluster.sync([deployment(token=spec.token)])
+
+    op = event_injector(registry)
+    op.add(APPS, "shop", spec={"token": "hunter2-hunter2"})
+    op.drain()
+    scale(op, 12, 1)
+    assert len(loops()) == 1 and {call.outcome for call in op.calls()} == {"success"}
+
+
+def test_occasional_updates_during_long_runs_are_no_loop(event_injector, registry, caplog):
+    @opkit.reconcile(APPS, registry=registry, strategy=opkit.ReconcileStrategy.BY_RESOURCE_VERSION)
+    async def reconcile():
+        await asyncio.sleep(15)
+
+    op = event_injector(registry)
+    shop = op.add(APPS, "shop")
+    for number in range(40):
+        op.advance(10)
+        op.modify_status(shop, {"heartbeat": number})
+    assert len(op.calls()) > 20 and "seems to trigger itself" not in caplog.text
+
+
 def test_replacement_in_every_run_is_reported(event_injector, registry, loops):
     @opkit.reconcile(APPS, owns=["deployments.apps"], registry=registry)
     async def reconcile(cluster, body):
@@ -186,7 +216,7 @@ def test_replacement_in_every_run_is_reported(event_injector, registry, loops):
     assert "its manifest differs" in warning
 
 
-@pytest.mark.parametrize("every", [1, 15, 60])
+@pytest.mark.parametrize("every", [1, 15])
 @pytest.mark.parametrize("requeue_after", [None, 10])
 def test_fight_names_the_field(start, loops, every, requeue_after):
     op = start(lambda spec: [deployment()], requeue_after=requeue_after)
@@ -229,7 +259,7 @@ def test_keys_cannot_forge_a_log_line_or_flood_it(start, loops):
     assert "spec.a\\nERROR" in warning and "and 3 more" in warning and len(warning) < 600
 
 
-@pytest.mark.parametrize("ttl", [0, 120])
+@pytest.mark.parametrize("ttl", [0, 20])
 @pytest.mark.parametrize("wrap", [opkit.create_only, dict])
 def test_expiring_job_is_reported(start, loops, ttl, wrap):
     op = start(lambda spec: [wrap(job(ttlSecondsAfterFinished=ttl))], owns=["jobs.batch"])
@@ -249,9 +279,9 @@ def test_fleet_in_a_loop_has_a_bounded_log(event_injector, registry, loops):
 
     op = event_injector(registry)
     names = [op.add(APPS, f"shop-{number}").name for number in range(15)]
-    for minutes in range(0, 100, 2):
-        op.advance(120)
-        assert len(loops()) == (0 if minutes < 24 else 10)
+    for step in range(20):
+        op.advance(20)
+        assert len(loops()) == (0 if step < 12 else 10)
         for name in names:
             op.modify(("configmaps", name), {"data": {"mode": "theirs"}})
 
@@ -296,10 +326,10 @@ def test_repeated_rollouts_in_steps_are_no_loop(start, loops, steps, settles):
 
 def test_occasional_repairs_are_no_loop(start, loops):
     op = start(lambda spec: [deployment()], requeue_after=600)
-    scale(op, 20, 300)
+    scale(op, 20, 60)
     for _ in range(20):
         op.delete(WEB)
-        op.advance(300)
+        op.advance(60)
     assert op.get(*WEB).spec["replicas"] == 1 and not loops()
 
 
