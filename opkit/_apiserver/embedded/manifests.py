@@ -13,6 +13,7 @@ from opkit._apiserver.cluster import SimulatedCluster
 from opkit._apiserver.store import ClusterStore
 from opkit._apiserver.webhooks.admission import Webhook
 from opkit._core.api.body import Raw, reference
+from opkit._core.api.protocol import ApiRequest
 from opkit._crd.placeholders import is_placeholder
 from opkit._files import reader
 from opkit._files.manifests import objects_in
@@ -159,4 +160,6 @@ async def _apply(cluster: SimulatedCluster, body: Raw) -> Raw:
     meta = body["metadata"]
     where = (meta.get("namespace") or "default") if endpoint.kind.namespaced else None
     # Force, because the files must win over later changes by other field managers.
-    return await cluster.apply(endpoint.resource(), meta["name"], where, body, manager=_MANAGER, force=True)
+    request = ApiRequest("apply", endpoint.resource(), meta["name"], where, body=body, manager=_MANAGER, force=True)
+    stored: Raw = await cluster.send(request)
+    return stored

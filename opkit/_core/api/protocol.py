@@ -292,12 +292,6 @@ class ClusterApi(abc.ABC):
         """
         return self.send(ApiRequest("create", resource, name, namespace, subresource, body, manager, dry_run))
 
-    def apply(
-        self, resource: Resource, name: str, namespace: str | None, body: Raw, *, manager: str, force: bool = False
-    ) -> _Response[Raw]:
-        """Send a server-side apply with `manager` as the field manager."""
-        return self.send(ApiRequest("apply", resource, name, namespace, body=body, manager=manager, force=force))
-
     def patch(
         self,
         resource: Resource,

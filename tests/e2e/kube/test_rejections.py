@@ -7,7 +7,7 @@ import pytest
 
 from opkit import Resource
 from opkit._client.remote import RemoteCluster
-from opkit._core.api.protocol import WatchScope
+from opkit._core.api.protocol import ApiRequest, WatchScope
 from opkit.errors import ApiError, Forbidden
 
 pytestmark = pytest.mark.smoke
@@ -61,7 +61,9 @@ def refused(kube, api, namespace):
 def test_apply_without_create_permission_names_the_missing_verb(refused, namespace):
     """Older servers do not say which verb is missing."""
     body = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "shop"}}
-    message = refused(lambda cluster: cluster.apply(MAPS, "shop", namespace, body, manager="me"))
+    message = refused(
+        lambda cluster: cluster.send(ApiRequest("apply", MAPS, "shop", namespace, body=body, manager="me"))
+    )
     assert "apply needs both patch and create (create is missing)" in message
     assert message.endswith(
         f'Role in the namespace {namespace}: {{apiGroups: [""], resources: [configmaps], verbs: [patch, create]}}'
@@ -70,7 +72,9 @@ def test_apply_without_create_permission_names_the_missing_verb(refused, namespa
 
 def test_apply_without_patch_permission_suggests_both_verbs(refused, namespace):
     body = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "shop"}}
-    message = refused(lambda cluster: cluster.apply(SECRETS, "shop", namespace, body, manager="me"))
+    message = refused(
+        lambda cluster: cluster.send(ApiRequest("apply", SECRETS, "shop", namespace, body=body, manager="me"))
+    )
     assert "(patch is missing)" in message and "resources: [secrets], verbs: [patch, create]" in message
 
 

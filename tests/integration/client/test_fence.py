@@ -12,6 +12,7 @@ import pytest
 from opkit import Resource
 from opkit._client.injected.clients import make_client
 from opkit._client.remote import RemoteCluster
+from opkit._core.api.protocol import ApiRequest
 from opkit.errors import ApiError, Forbidden, not_leading
 from tests.integration.client.scripted import ScriptedServer, json_answer, pause, stream
 from tests.integration.client.test_clients import Source
@@ -213,7 +214,7 @@ def test_standby_can_read_but_not_write(run, lead):
                 cluster.create(CONFIGMAPS, BODY, "n"),
                 cluster.replace(CONFIGMAPS, "a", "n", BODY),
                 cluster.patch(CONFIGMAPS, "a", "n", {}),
-                cluster.apply(CONFIGMAPS, "a", "n", BODY, manager="m"),
+                cluster.send(ApiRequest("apply", CONFIGMAPS, "a", "n", body=BODY, manager="m")),
                 cluster.delete(CONFIGMAPS, "a", "n"),
             ):
                 with pytest.raises(Forbidden):

@@ -6,6 +6,7 @@ import pytest
 
 from opkit import Resource
 from opkit._client.permissions import with_rbac_hint
+from opkit._core.api.protocol import ApiRequest
 from opkit.errors import ApiError, Forbidden
 from tests.integration.client.scripted import ScriptedServer, status_answer
 
@@ -141,7 +142,11 @@ def test_client_adds_the_missing_rule_to_a_403():
             server.on("PATCH", "/api/v1/namespaces/n/configmaps/shop", status_answer(403, "Forbidden", message))
             cluster = await server.cluster()
             with pytest.raises(Forbidden) as caught:
-                await cluster.apply(Resource("", "v1", "configmaps", kind="ConfigMap"), "shop", "n", {}, manager="me")
+                await cluster.send(
+                    ApiRequest(
+                        "apply", Resource("", "v1", "configmaps", kind="ConfigMap"), "shop", "n", body={}, manager="me"
+                    )
+                )
             return str(caught.value), len(server.asked)
 
     explanation, times = asyncio.run(main())

@@ -21,7 +21,7 @@ from opkit._client import connection
 from opkit._client.auth import logins
 from opkit._client.remote import RemoteCluster
 from opkit._client.transport import kopf_adapter
-from opkit._core.api.protocol import Mark, WatchScope
+from opkit._core.api.protocol import ApiRequest, Mark, WatchScope
 from opkit._core.api.resource import ResourceSelector
 from opkit.errors import ApiError, CredentialsError, NotFound, TooManyRequests, Unreachable
 from opkit.settings import Settings
@@ -660,7 +660,7 @@ VERBS = {
     "create": lambda cluster: cluster.create(PODS, {"metadata": {"name": "a"}}, "default"),
     "replace": lambda cluster: cluster.replace(PODS, "a", "default", {}),
     "patch": lambda cluster: cluster.patch(PODS, "a", "default", {}),
-    "apply": lambda cluster: cluster.apply(PODS, "a", "default", {}, manager="me"),
+    "apply": lambda cluster: cluster.send(ApiRequest("apply", PODS, "a", "default", body={}, manager="me")),
     "delete": lambda cluster: cluster.delete(PODS, "a", "default", uid="u1"),
     "watch": lambda cluster: anext(cluster.watch(SCOPE, since="1")),
 }
@@ -1174,7 +1174,9 @@ def test_apply_sends_the_field_manager_and_force(served):
         path = "/api/v1/namespaces/default/pods/a"
         server.on("PATCH", path, json_answer({}))
         for force in (False, True):
-            await cluster.apply(PODS, "a", "default", {"kind": "Pod"}, manager="me", force=force)
+            await cluster.send(
+                ApiRequest("apply", PODS, "a", "default", body={"kind": "Pod"}, manager="me", force=force)
+            )
         return [one.query for one in server.requests(path, "PATCH")]
 
     assert served(test) == [{"fieldManager": "me", "force": "false"}, {"fieldManager": "me", "force": "true"}]

@@ -8,6 +8,7 @@ import kopf
 import pytest
 
 from opkit import Resource
+from opkit._core.api.protocol import ApiRequest
 from opkit.errors import ApiError
 from tests.integration.client.scripted import ScriptedServer, json_answer, status_answer
 
@@ -28,7 +29,7 @@ SAFE = {
     "json patch with a version": json_patch("/metadata/resourceVersion"),
     "delete with a UID": lambda cluster: cluster.delete(NODES, "a", uid="1"),
     "merge patch": lambda cluster: cluster.patch(NODES, "a", None, {"a": 1}),
-    "apply": lambda cluster: cluster.apply(NODES, "a", None, {}, manager="m"),
+    "apply": lambda cluster: cluster.send(ApiRequest("apply", NODES, "a", None, body={}, manager="m")),
 }
 
 

@@ -6,7 +6,7 @@ import contextlib
 import pytest
 
 from opkit._apiserver.cluster import SimulatedCluster
-from opkit._core.api.protocol import EventType, Mark, WatchScope
+from opkit._core.api.protocol import ApiRequest, EventType, Mark, WatchScope
 from opkit._core.api.resource import ResourceSelector
 from opkit.errors import ApiError, Conflict, NotFound, TooManyRequests, Unreachable
 from tests.unit.apiserver.conftest import DEFINITION, shop
@@ -72,7 +72,9 @@ def test_all_verbs_work_and_return_copies(cluster, resource):
         assert status["status"] == {"ok": True} and status["metadata"]["generation"] == 2
         status["spec"] = {"x": 3}
         assert (await cluster.replace(resource, "a", "default", status))["metadata"]["generation"] == 3
-        applied = await cluster.apply(resource, "b", "default", shop("b", {"y": 1}), manager="me")
+        applied = await cluster.send(
+            ApiRequest("apply", resource, "b", "default", body=shop("b", {"y": 1}), manager="me")
+        )
         assert applied["metadata"]["managedFields"][0]["manager"] == "me"
         assert [item["metadata"]["name"] for item in await cluster.list(resource)] == ["a", "b"]
         assert await cluster.list(resource, label_selector="nothing=here") == []
