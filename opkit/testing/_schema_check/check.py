@@ -1,4 +1,8 @@
-"""Validate the arguments of `check_schema`, choose the variants, and confirm and report the findings."""
+"""
+Validate the arguments of `check_schema`, choose the variants, and confirm and report the findings.
+
+A trial stops as soon as the operator is idle, so each new cause is confirmed by trials that wait longer.
+"""
 
 import contextlib
 import fnmatch

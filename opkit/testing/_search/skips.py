@@ -30,7 +30,7 @@ class Rule(enum.Enum):
     LEAKED_STATE = "a failed attempt has left state behind"
     OWN_SKIP = "the test skips itself"
 
-    # The operator has missed the state between two changes; see `missed_states.py`.
+    # The operator has missed the state between two changes.
     CHECKPOINT = "the test declares that the operator must see a state"
     HISTORY = "only a record of the missed state is lacking"
     WRITTEN_ONCE = "a value is written only for the first state that the operator sees"
