@@ -103,7 +103,7 @@ def _edits(before: Any, after: Any, raw: Any, patch: Any) -> Iterator[Any]:
 async def _has_status_subresource(source: AdmissionSource) -> bool:
     named = source.resource
     try:
-        resource = await source.api.resolve(ResourceSelector(named.plural, named.group, named.version))
+        resource = await source.writer.server.resolve(ResourceSelector(named.plural, named.group, named.version))
     except ApiError:
         return False
     return "status" in resource.subresources

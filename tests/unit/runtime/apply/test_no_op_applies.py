@@ -83,13 +83,14 @@ def lag(monkeypatch):
 @pytest.fixture
 def webhook(monkeypatch):
     """Make the server prefix each image with a registry, as a mutating webhook would."""
-    apply = SimulatedCluster.apply
+    send = SimulatedCluster.send
 
-    async def rewriting(self, resource, name, namespace, body, **options):
-        body = json.loads(json.dumps(body).replace('"web:', '"mirror/web:'))
-        return await apply(self, resource, name, namespace, body, **options)
+    async def rewriting(self, request):
+        if request.verb == "apply":
+            request = request._replace(body=json.loads(json.dumps(request.body).replace('"web:', '"mirror/web:')))
+        return await send(self, request)
 
-    monkeypatch.setattr(SimulatedCluster, "apply", rewriting)
+    monkeypatch.setattr(SimulatedCluster, "send", rewriting)
 
 
 @pytest.mark.rule("7.25")

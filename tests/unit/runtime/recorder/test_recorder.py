@@ -40,7 +40,9 @@ class Server:
             raise ApiError.of(0)
         return self.kept[name]
 
-    async def patch(self, resource, name, namespace, patch, *, type, subresource, manager):
+    async def send(self, request):
+        assert request.verb == "patch"
+        name, patch = request.name, request.body
         await self._take("patch", sorted(patch))
         if self.kept.get(name, {}).get("reason", "?") in self.refuses:
             raise self.error

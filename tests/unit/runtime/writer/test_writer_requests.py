@@ -6,6 +6,7 @@ import contextlib
 import pytest
 
 from opkit import Resource
+from opkit._core.api.protocol import ClusterApi
 from opkit._leaderelection.leader_state import LeaderState
 from opkit._runtime.cache.store import EVERYONE
 from opkit._runtime.observers.observer import Write
@@ -55,26 +56,18 @@ class Harness(Observer):
             raise answer
         return answer
 
-    async def patch(self, resource, name, namespace, patch, *, type, subresource, manager):
-        self.requests.append(("patch", patch))
+    async def send(self, request):
+        if request.verb == "get":
+            self.requests.append(("get", request.name))
+            return self._answer(self.reads)
+        if request.verb == "delete":
+            assert request.body["propagationPolicy"] == "Background"
+            self.requests.append(("delete", request.body.get("preconditions", {}).get("uid")))
+        else:
+            self.requests.append(("replace" if request.verb == "update" else request.verb, request.body))
         return self._answer(self.answers)
 
-    async def create(self, resource, body, namespace, *, manager):
-        self.requests.append(("create", body))
-        return self._answer(self.answers)
-
-    async def replace(self, resource, name, namespace, body, *, manager):
-        self.requests.append(("replace", body))
-        return self._answer(self.answers)
-
-    async def delete(self, resource, name, namespace, *, uid, propagation, version, grace_period):
-        assert propagation == "background"
-        self.requests.append(("delete", uid))
-        return self._answer(self.answers)
-
-    async def get(self, resource, name, namespace):
-        self.requests.append(("get", name))
-        return self._answer(self.reads)
+    create, delete, get, replace = ClusterApi.create, ClusterApi.delete, ClusterApi.get, ClusterApi.replace
 
     # The watched resource.
 
@@ -110,7 +103,7 @@ class Harness(Observer):
         with self.writer.sending(Write("apply", WEBAPPS, "shop", "ns", None, body), written_by, "me") as exchange:
             exchange.response = self._answer(self.answers)
 
-    def send(self, patch, name="shop", **options):
+    def patch(self, patch, name="shop", **options):
         options.setdefault("written_by", MINE)
         return asyncio.run(self.writer.patch(WEBAPPS, name, "ns", patch, **options))
 
@@ -130,7 +123,7 @@ LABELLED["metadata"]["labels"] = {"a": "b"}
 
 def test_write_notifies_the_store_and_the_observers():
     harness = Harness(LABELLED, shown=[webapp()])
-    assert harness.send(LABEL) is LABELLED
+    assert harness.patch(LABEL) is LABELLED
     assert harness.begun == ["shop"] and harness.ended == [("shop", LABELLED, MINE, False)]
     assert harness.observed == ["patch"] and harness.notes == [("u1", "patch", True)]
 
@@ -139,13 +132,13 @@ def test_write_notifies_the_store_and_the_observers():
 def test_failed_write_releases_buffered_events(failure):
     harness = Harness(failure, shown=[webapp()])
     with pytest.raises(type(failure)):
-        harness.send(LABEL)
+        harness.patch(LABEL)
     assert harness.ended == [("shop", None, MINE, False)] and not harness.notes
 
 
 def test_unwatched_resource_can_be_written():
     harness = Harness(LABELLED, is_watched=False)
-    assert harness.send(LABEL, target=webapp()) is LABELLED
+    assert harness.patch(LABEL, target=webapp()) is LABELLED
     assert harness.observed == ["patch"] and not harness.begun and not harness.ended and not harness.notes
 
 
@@ -162,7 +155,7 @@ def test_unwatched_resource_can_be_written():
 )
 def test_no_op_merge_patch_is_skipped_if_all_caches_agree(type, shown, is_sent):
     harness = Harness(LABELLED, shown=shown)
-    assert harness.send(LABEL, type=type) is LABELLED
+    assert harness.patch(LABEL, type=type) is LABELLED
     assert harness.sent() == ([LABEL] if is_sent else [])
     assert harness.observed == (["patch"] if is_sent else ["skipped patch"])
     assert harness.notes == [("u1", "patch", is_sent)]
@@ -177,7 +170,7 @@ def test_standby_sends_no_write(verb):
     with pytest.raises(Forbidden):
         match verb:
             case "patch":
-                harness.send(LABEL)
+                harness.patch(LABEL)
             case "create":
                 asyncio.run(writes.create(WEBAPPS, webapp(), "ns"))
             case "apply":
@@ -207,10 +200,10 @@ def test_patch_is_not_sent_to_a_recreated_object(shown, reads, is_sent):
     """The API server is consulted only when the caches disagree on the UID."""
     harness = Harness(LABELLED, shown=shown, reads=reads)
     if is_sent:
-        assert harness.send(LABEL, target=webapp("u1")) is LABELLED
+        assert harness.patch(LABEL, target=webapp("u1")) is LABELLED
     else:
         with pytest.raises(ObjectGone):
-            harness.send(LABEL, target=webapp("u1"))
+            harness.patch(LABEL, target=webapp("u1"))
     assert bool(harness.sent()) is is_sent
     assert [verb for verb, _ in harness.requests].count("get") == bool(reads)
 
@@ -228,7 +221,7 @@ def test_patch_is_not_sent_to_a_recreated_object(shown, reads, is_sent):
 )
 def test_patch_carries_a_uid_or_version_precondition(patch, subresource, expected):
     harness = Harness(webapp(version="2"))
-    harness.send(patch, type="json", subresource=subresource, target=webapp())
+    harness.patch(patch, type="json", subresource=subresource, target=webapp())
     assert harness.sent() == [expected]
 
 
@@ -236,7 +229,7 @@ def test_patch_carries_a_uid_or_version_precondition(patch, subresource, expecte
 def test_patch_has_no_precondition_without_uid_and_version(patch, subresource):
     nameless = {"metadata": {"name": "shop", "namespace": "ns"}}
     harness = Harness(nameless)
-    harness.send(patch, type="json", subresource=subresource, target=nameless)
+    harness.patch(patch, type="json", subresource=subresource, target=nameless)
     assert harness.sent() == [patch]
 
 
@@ -245,14 +238,14 @@ def test_patch_has_no_precondition_without_uid_and_version(patch, subresource):
 )
 def test_precondition_uses_the_latest_known_version_of_the_same_uid(shown, version):
     harness = Harness(webapp(version="6"), shown=shown, reads=[webapp()])
-    harness.send({"status": 1}, subresource="status", target=webapp())
+    harness.patch({"status": 1}, subresource="status", target=webapp())
     assert harness.sent()[0]["metadata"] == {"resourceVersion": version}
 
 
 @pytest.mark.parametrize("status", [409, 422])
 def test_stale_version_is_retried_with_the_fresh_one(status):
     harness = Harness(ApiError(status=status), LABELLED, reads=[webapp(version="2")])
-    assert harness.send({"status": 1}, subresource="status", target=webapp()) is LABELLED
+    assert harness.patch({"status": 1}, subresource="status", target=webapp()) is LABELLED
     assert [body["metadata"]["resourceVersion"] for body in harness.sent()] == ["1", "2"]
 
 
@@ -268,7 +261,7 @@ def test_stale_version_is_retried_with_the_fresh_one(status):
 def test_error_unrelated_to_the_version_is_raised_without_a_retry(refusal, reads, gets):
     harness = Harness(refusal, LABELLED, reads=reads)
     with pytest.raises(ApiError) as raised:
-        harness.send(LABEL, target=webapp())
+        harness.patch(LABEL, target=webapp())
     assert raised.value is refusal
     assert [verb for verb, _ in harness.requests] == ["patch"] + ["get"] * gets
 
@@ -277,7 +270,7 @@ def test_error_unrelated_to_the_version_is_raised_without_a_retry(refusal, reads
 def test_object_deleted_during_the_patch_raises_object_gone(live):
     harness = Harness(ApiError(status=409), LABELLED, reads=[live])
     with pytest.raises(ObjectGone):
-        harness.send(LABEL, target=webapp())
+        harness.patch(LABEL, target=webapp())
     assert len(harness.sent()) == 1
 
 
@@ -285,7 +278,7 @@ def test_object_deleted_during_the_patch_raises_object_gone(live):
 def test_a_patch_is_tried_ten_times():
     harness = Harness(*[ApiError(status=409)] * 20, reads=[webapp(version=str(number)) for number in range(2, 30)])
     with pytest.raises(ApiError):
-        harness.send(LABEL, target=webapp())
+        harness.patch(LABEL, target=webapp())
     assert len(harness.sent()) == 10
 
 
@@ -318,16 +311,16 @@ def test_fresh_raises_object_gone_only_for_a_deleted_or_recreated_object():
 )
 def test_response_with_additional_changes_counts_as_external(shown, is_ours):
     harness = Harness(LABELLED, shown=shown)
-    harness.send([{"op": "add", "path": "/metadata/labels", "value": {"a": "b"}}], type="json")
+    harness.patch([{"op": "add", "path": "/metadata/labels", "value": {"a": "b"}}], type="json")
     assert harness.echo_for() == (MINE if is_ours else None)
 
 
 def test_patch_that_does_not_change_the_version_is_not_attributed():
     harness = Harness(LABELLED, LABELLED)
-    harness.send({"metadata": {"resourceVersion": "2", "labels": {"a": "b"}}})
+    harness.patch({"metadata": {"resourceVersion": "2", "labels": {"a": "b"}}})
     assert harness.echo_for() is None
     harness.ended.clear()
-    harness.send({"metadata": {"resourceVersion": "1", "labels": {"a": "b"}}})
+    harness.patch({"metadata": {"resourceVersion": "1", "labels": {"a": "b"}}})
     assert harness.echo_for() == MINE
 
 
@@ -339,7 +332,7 @@ def test_patch_that_does_not_change_the_version_is_not_attributed():
 def test_status_patch_of_the_cached_version_is_ours_despite_defaulting(known, subresource, is_ours):
     answer = webapp(version="2", status={"phase": "Ready", "by": "server"})
     harness = Harness(answer, shown=[webapp(version=known)])
-    harness.send({"metadata": {"resourceVersion": "1"}, "status": {"phase": "Ready"}}, subresource=subresource)
+    harness.patch({"metadata": {"resourceVersion": "1"}, "status": {"phase": "Ready"}}, subresource=subresource)
     assert harness.echo_for() == (MINE if is_ours else None)
 
 
