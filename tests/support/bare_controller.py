@@ -25,6 +25,7 @@ class BareController(Controller):
         self.kind = SimpleNamespace(unsent=UnsentPatches(writer))
         self.errors = SimpleNamespace(group=ErrorTrackers())
         self.objects = collections.defaultdict(ObjectState)
+        self.last_runs = {}
         self.failing = {}
         self.conflicts = {}
         self.throttle = None

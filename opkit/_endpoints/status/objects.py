@@ -206,7 +206,7 @@ def row(snapshot: ControllerSnapshot, uid: str, raw: Raw, clock: Clock) -> dict[
     """Return an object's reconcile state in one controller, as an item of the `/api/v1/objects` response."""
     request, controller, meta = snapshot.request(uid), snapshot.controller, metadata(raw)
     state = snapshot.state_of(request) if request is not None else None
-    began = request.started if request is not None and state is ObjectState.RUNNING else controller.last_run(uid)
+    began = request.started if request is not None and state is ObjectState.RUNNING else controller.last_runs.get(uid)
     paused_by = _paused_by(snapshot, uid, raw)
     return {
         "controller": snapshot.name,

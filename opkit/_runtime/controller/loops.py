@@ -5,7 +5,7 @@ A warning never has a value, because the object may be a Secret.
 """
 
 import collections
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Sequence
 
 from opkit._core.api.body import Raw, identity, metadata, reference
 from opkit._core.api.resource import TrackedResource
@@ -61,6 +61,7 @@ class Loops:
         name: str,
         resource: TrackedResource,
         observer: Observer,
+        cached: Container[str],
         objects: ObjectStates,
         stats: ControllerCounters,
         now: Callable[[], float],
@@ -68,6 +69,7 @@ class Loops:
         self._name = name
         self._resource = resource
         self._observer = observer
+        self._cached = cached
         self._objects = objects
         self._stats = stats
         self._now = now
@@ -91,7 +93,7 @@ class Loops:
 
     def note_child_write(self, owner: Raw, write: ChildWrite) -> None:
         """Count a write of a child in a run that only secondary objects have triggered, if it has an effect."""
-        if identity(owner) not in self._objects:
+        if identity(owner) not in self._cached:
             return  # a task that the handler has started can outlive the object
         child = f"{write.resource.kind} {escape_line(reference(write.response))}"
         try:

@@ -23,8 +23,6 @@ class WriteCount:
 class ObjectState:
     """Hold the record that `Controller.forget` drops when the object is deleted, unselected or reassigned."""
 
-    last_run: float | None = None
-    """When the object's last reconcile ended."""
     has_lost_child: bool = False
     """Whether the object has lost a child since it was last read for that reason."""
     is_invalid: bool = False
@@ -40,4 +38,4 @@ class ObjectState:
 
 
 ObjectStates = collections.defaultdict[str, ObjectState]
-"""One controller's records by UID. Use `get` where the object may be gone, so that no record outlives it."""
+"""One controller's records by UID. Most objects need none, so read them with `get`."""

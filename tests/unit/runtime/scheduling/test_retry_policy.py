@@ -137,18 +137,18 @@ def test_object_is_tracked_as_failing_until_success_or_deletion(controller):
         settle(controller, Report(outcome))
     assert controller.failing == {"u": "down"}
     settle(controller, succeeded())
-    assert controller.failing == {} and controller.last_run("u") == NOW
+    assert controller.failing == {} and controller.last_runs.get("u") == NOW
     settle(controller, failed())
     controller.forget("u", may_return=True)
-    assert controller.failing == {} and controller.last_run("u") is None
+    assert controller.failing == {} and controller.last_runs.get("u") is None
 
 
 def test_skipped_run_does_not_update_the_last_run_time(controller):
     """A cancelled run does, because it may have written something."""
     settle(controller, Report(Outcome.SKIPPED))
-    assert controller.last_run("u") is None
+    assert controller.last_runs.get("u") is None
     settle(controller, Report(Outcome.CANCELLED))
-    assert controller.last_run("u") == NOW
+    assert controller.last_runs.get("u") == NOW
 
 
 @pytest.mark.parametrize(
