@@ -26,7 +26,6 @@ from opkit._runtime.children.collector_wait import CollectorWait
 from opkit._runtime.children.missed_reads import MissedReads
 from opkit._runtime.children.rules.marks import Marks
 from opkit._runtime.children.state import ChildrenState
-from opkit._runtime.dynamic.kinds import DynamicKinds
 from opkit._runtime.observers.child_writes import ChildWrite
 from opkit._runtime.resource.finalizers import Finalizers
 from opkit._runtime.resource.kind import KindState
@@ -36,6 +35,7 @@ from opkit._runtime.scheduling.scheduler import Scheduler
 from opkit._runtime.writer.own_writes import OwnWrite
 from opkit._runtime.writer.writer import Writer
 from opkit.errors import ApiError, Conflict, NotFound
+lazy from opkit._runtime.dynamic.kinds import DynamicKinds
 
 CRD_KIND = "CustomResourceDefinition"
 

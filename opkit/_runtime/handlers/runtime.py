@@ -4,6 +4,7 @@ import asyncio
 import collections
 import contextlib
 import dataclasses
+import functools
 import random
 from collections.abc import Callable, Iterator
 from typing import Any
@@ -21,8 +22,6 @@ from opkit._registry.plan.parts import Handler
 from opkit._runtime.cache.bodies import Budget
 from opkit._runtime.cache.store import WrittenBy, new_budget
 from opkit._runtime.children.state import ChildrenState
-from opkit._runtime.dynamic.watch import DynamicWatches
-from opkit._runtime.external.state import ExternalState
 from opkit._runtime.handlers.invoker import Invoker, in_loop_thread, wait_for
 from opkit._runtime.handlers.run import ObjectSource, current_run
 from opkit._runtime.handlers.values import Memo
@@ -31,6 +30,8 @@ from opkit._runtime.recorder.recorder import EventRecorder
 from opkit._runtime.writer.writer import Writer
 lazy from opkit._client.injected.writes import ClientWrite
 lazy from opkit._registry.predicates.kopf_state import KopfState
+lazy from opkit._runtime.dynamic.watch import DynamicWatches
+lazy from opkit._runtime.external.state import ExternalState
 lazy from opkit._runtime.kopf.host import KopfHost
 lazy from opkit._sharedqueue.queue_client import QueueClient
 
@@ -42,7 +43,7 @@ type _QueueClient = QueueClient
 logger = get_logger("opkit.objects")
 
 
-@dataclasses.dataclass(eq=False, slots=True)
+@dataclasses.dataclass(eq=False)
 class Runtime:
     """Group the shared components of a running operator."""
 
@@ -69,14 +70,20 @@ class Runtime:
     """The host of the operator's kopf handlers, if it has any."""
     cache_budget: Budget = dataclasses.field(default_factory=new_budget)
     switches: Switches = dataclasses.field(default_factory=Switches)
-    dynamic_watches: DynamicWatches = dataclasses.field(default_factory=DynamicWatches)
-    external: ExternalState = dataclasses.field(init=False)
     _client_writes: collections.deque[tuple[_ClientWrite, WrittenBy | None]] = dataclasses.field(
         default_factory=collections.deque
     )
 
     def __post_init__(self) -> None:
-        self.external = ExternalState(
+        self.writer.listeners.append(self._on_write)
+
+    @functools.cached_property
+    def dynamic_watches(self) -> DynamicWatches:
+        return DynamicWatches()
+
+    @functools.cached_property
+    def external(self) -> ExternalState:
+        return ExternalState(
             cluster=self.cluster,
             loop=self.loop,
             clock=self.clock,
@@ -86,7 +93,6 @@ class Runtime:
             forbidden_lists=self.writer.forbidden_lists,
             switches=self.switches,
         )
-        self.writer.listeners.append(self._on_write)
 
     @property
     def has_watches(self) -> bool:

@@ -30,9 +30,6 @@ from opkit._runtime.apply.no_op_applies import OwnedCache
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.cache.store import Store, WrittenBy
 from opkit._runtime.children.missed_reads import MissedReads, Read
-from opkit._runtime.dynamic.kinds import DynamicKinds
-from opkit._runtime.dynamic.record import kind_of
-from opkit._runtime.handlers.dynamic_reads import UnwatchedReads, check_read, check_references
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.handlers.values import Secondary
 from opkit._runtime.observers.observer import Write
@@ -42,6 +39,9 @@ from opkit._runtime.scheduling.missing_kinds import MissingKinds
 from opkit._runtime.scheduling.scheduler import Scheduler
 from opkit._runtime.scheduling.sync_waits import WatchKey
 from opkit.errors import ApiError, NotSynced, PermanentError
+lazy from opkit._runtime.dynamic.kinds import DynamicKinds
+lazy from opkit._runtime.dynamic.record import kind_of
+lazy from opkit._runtime.handlers.dynamic_reads import UnwatchedReads, check_read, check_references
 
 # The default of `name`. It is not `None`, which an unset field of a spec would turn into a request for a list.
 _ALL = sentinel("_ALL")
@@ -101,7 +101,6 @@ class Secondaries:
         self._readers: list[ObjectReader] = []
         self._named_readers: list[ObjectReader] = []
         """The readers that apply to every object. Those of a dynamic kind apply only to the objects that need it."""
-        self._unwatched_reads = UnwatchedReads(runtime.cluster)
         self.owned_caches: dict[tuple[str, str], list[OwnedCache]] = {}
         """By group and plural: the caches that can show that an apply would change nothing."""
         self._unserved: dict[ResourceSelector, str | None] = {}
@@ -117,6 +116,10 @@ class Secondaries:
         self.missing_kinds = MissingKinds(store, scheduler, plan.owns)
         if self.is_used:
             runtime.writer.listeners.append(self._on_write)
+
+    @functools.cached_property
+    def _unwatched_reads(self) -> UnwatchedReads:
+        return UnwatchedReads(self._runtime.cluster)
 
     def attach(self, reader: ObjectReader, *, is_dynamic: bool) -> None:
         """Make a secondary resource available to the `secondary()` function of handlers."""

@@ -15,11 +15,11 @@ from opkit._core.api.resource import TrackedResource
 from opkit._core.api.watch import WatchOptions
 from opkit._core.bounded_dict import BoundedDict
 from opkit._runtime.cache.store import Store, first_body
-from opkit._runtime.children.sync.cross_namespace import has_orphaned_anchor
-from opkit._runtime.protection.protector import Protector
 from opkit._runtime.protection.usage_graph import Cycles, Node, in_use_finalizers, waiting_lineage
 from opkit._runtime.writer.writer import Writer
 from opkit.errors import ApiError
+lazy from opkit._runtime.children.sync.cross_namespace import has_orphaned_anchor
+lazy from opkit._runtime.protection.protector import Protector
 
 # A worker does not see deletions, so the oldest holders are forgotten instead.
 _REMEMBERED = 1_000
@@ -38,7 +38,7 @@ class ObjectUsage:
     """Combine the protectors of all kinds."""
 
     def __init__(self, operator: str, cluster: ClusterApi, writer: Writer) -> None:
-        self.protectors = collections.defaultdict[tuple[str, str], list[Protector]](list)
+        self.protectors: dict[tuple[str, str], list[Protector]] = collections.defaultdict(list)
         """The protectors of each referenced kind, by its API group and plural."""
         self.caches: list[tuple[TrackedResource, Mapping[WatchOptions, Store]]] = []
         self.cycles = Cycles(self._known_users, self._find)

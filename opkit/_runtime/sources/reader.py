@@ -10,6 +10,7 @@ import asyncio
 import contextlib
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator
+from typing import cast
 
 from opkit._core.api.body import Raw, identity, metadata, name_of, reference
 from opkit._core.api.protocol import ClusterApi, Mark, WatchScope
@@ -24,13 +25,13 @@ from opkit._runtime.observers.observer import Write
 from opkit._runtime.scheduling.sync_waits import AwaitedLists, WatchKey
 from opkit._runtime.sources.dependents import Dependents
 from opkit._runtime.sources.overlay import Overlay, is_removed
-from opkit._runtime.sources.referenced import Referenced
-from opkit._runtime.sources.relations import Children
-from opkit._runtime.sources.resolved_references import NO_REFERENCES, ResolvedReferences
+from opkit._runtime.sources.relations import Children, PrimaryIndex
 from opkit._runtime.sources.secondary import Lookup
 from opkit._runtime.writer.concurrency import map_concurrently
 from opkit._runtime.writer.writer import Writer
 from opkit.errors import ApiError, Forbidden, NotSynced, is_not_leading
+lazy from opkit._runtime.sources.referenced import Referenced
+lazy from opkit._runtime.sources.resolved_references import NO_REFERENCES, ResolvedReferences
 
 logger = get_logger("opkit.secondary")
 
@@ -68,7 +69,7 @@ class SecondaryReader:
         self._relation = dependents.relation
         self._children = self._relation if isinstance(self._relation, Children) else None
         """The relation, if the primary objects own their secondary objects."""
-        self._referenced = self._relation if isinstance(self._relation, Referenced) else None
+        self._referenced = None if isinstance(self._relation, PrimaryIndex) else cast("Referenced", self._relation)
         """The relation, if the primary objects name their secondary objects."""
         self._progress = watch.progress
         self._cluster = cluster
