@@ -5,6 +5,7 @@ A warning never has a value, because the object may be a Secret.
 """
 
 import collections
+import dataclasses
 from collections.abc import Callable, Container, Sequence
 
 from opkit._core.api.body import Raw, identity, metadata, reference
@@ -16,7 +17,6 @@ from opkit._core.safe_text import escape_line
 from opkit._logging import get_logger
 from opkit._runtime.observers.child_writes import ChildWrite, changed_fields
 from opkit._runtime.observers.observer import Observer
-from opkit._runtime.resource.object_state import ObjectStates, WriteCount
 
 logger = get_logger("opkit.objects")
 
@@ -30,8 +30,8 @@ _MAX_LOGGED = 10
 _MAX_LISTED = 100
 _HOUR = 3600.0
 
-# A child may get a new name in every run.
-_MAX_CHILDREN = 1000
+# For all objects together, because each may give its children new names forever.
+_MAX_COUNTS = 10_000
 
 _MAX_FIELDS = 5
 _MAX_FIELD_LENGTH = 160
@@ -53,6 +53,21 @@ _ADVICE = {
 }
 
 
+@dataclasses.dataclass(eq=False, slots=True)
+class _WriteCount:
+    """Count the writes of an object or a child that may belong to a reconcile loop."""
+
+    generation: int | None
+    """The generation of the reconciled object."""
+    ends: float
+    """When the count starts again."""
+    writes: int = 0
+    digest: int | None = None
+    """A hash of the child's last manifest."""
+    uid: str = ""
+    """The child's UID after the last write."""
+
+
 class Loops:
     """Count the repeated writes of one controller's objects and children, and report those that reach the limit."""
 
@@ -62,7 +77,6 @@ class Loops:
         resource: TrackedResource,
         observer: Observer,
         cached: Container[str],
-        objects: ObjectStates,
         stats: ControllerCounters,
         now: Callable[[], float],
     ) -> None:
@@ -70,11 +84,11 @@ class Loops:
         self._resource = resource
         self._observer = observer
         self._cached = cached
-        self._objects = objects
         self._stats = stats
         self._now = now
+        self._counts: BoundedDict[tuple[str, str], _WriteCount] = BoundedDict(_MAX_COUNTS)
         self._logged: collections.deque[float] = collections.deque(maxlen=_MAX_LOGGED)
-        self._listed: BoundedDict[WriteCount, tuple[str, dict[str, str]]] = BoundedDict(_MAX_LISTED)
+        self._listed: BoundedDict[_WriteCount, tuple[str, dict[str, str]]] = BoundedDict(_MAX_LISTED)
         """The owner's UID and the row for `opkit status`, of each loop."""
 
     def note_update(self, body: Raw, old: Raw) -> None:
@@ -93,8 +107,6 @@ class Loops:
 
     def note_child_write(self, owner: Raw, write: ChildWrite) -> None:
         """Count a write of a child in a run that only secondary objects have triggered, if it has an effect."""
-        if identity(owner) not in self._cached:
-            return  # a task that the handler has started can outlive the object
         child = f"{write.resource.kind} {escape_line(reference(write.response))}"
         try:
             digest, fields = write.digest(), write.changed_fields()
@@ -119,20 +131,18 @@ class Loops:
 
     def current(self) -> list[dict[str, str]]:
         now = self._now()
-        return [row for count, (uid, row) in self._listed.items() if count.ends >= now and uid in self._objects]
+        return [row for count, (uid, row) in self._listed.items() if count.ends >= now and uid in self._cached]
 
-    def _count_of(self, owner: Raw, child: str, window: float) -> WriteCount:
+    def _count_of(self, owner: Raw, child: str, window: float) -> _WriteCount:
         """Return the count of a child's writes, or with "" the owner's. A new generation restarts it."""
-        state = self._objects[identity(owner)]
-        if state.write_counts is None:
-            state.write_counts = BoundedDict(_MAX_CHILDREN)
-        generation = metadata(owner).get("generation")
-        count = state.write_counts.get(child)
+        key, generation = (identity(owner), child), metadata(owner).get("generation")
+        count = self._counts.pop(key, None)  # so that the newest counts are the last to be dropped
         if count is None or count.generation != generation or count.ends < self._now():
-            count = state.write_counts[child] = WriteCount(generation, self._now() + window)
+            count = _WriteCount(generation, self._now() + window)
+        self._counts[key] = count
         return count
 
-    def _report(self, owner: Raw, count: WriteCount, cause: str, problem: str, fields: Sequence[str]) -> None:
+    def _report(self, owner: Raw, count: _WriteCount, cause: str, problem: str, fields: Sequence[str]) -> None:
         message = f"{problem} Fields that keep changing: {_shown(fields)}." if fields else problem
         row = {"controller": self._name, "object": reference(owner), "cause": cause, "message": message}
         self._listed[count] = (identity(owner), row)

@@ -49,3 +49,21 @@ def test_metric_counts_the_writes_from_the_threshold_on(status):
     status.op.drain()
     assert status.op.metric("opkit_child_loop_writes_total", controller="widgets", cause="fight") == 1
     assert status.op.metric("opkit_child_loop_writes_total", controller="widgets", cause="manifest") == 0
+
+
+def test_status_lists_an_object_that_triggers_itself(seen):
+    registry = opkit.Registry()
+
+    @opkit.reconcile(*WIDGETS, registry=registry, strategy=opkit.ReconcileStrategy.BY_RESOURCE_VERSION)
+    async def reconcile():
+        pass
+
+    status = seen(registry)
+    widget = status.op.add("widgets", "a")
+    for number in range(12):
+        status.op.advance(0.5)
+        status.op.modify_status(widget, {"count": number})
+    status.op.advance(1)
+    (loop,) = status.request("overview")["loops"]
+    assert (loop["object"], loop["cause"]) == ("default/a", "self") and "status.count" in loop["message"]
+    assert status.op.metric("opkit_self_triggered_total", controller="widgets") == 11

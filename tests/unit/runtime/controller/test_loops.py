@@ -9,6 +9,7 @@ import pydantic
 import pytest
 
 import opkit
+from opkit._runtime.controller import loops as detector
 
 pytestmark = pytest.mark.rule("7.41")
 
@@ -284,6 +285,22 @@ def test_fleet_in_a_loop_has_a_bounded_log(event_injector, registry, loops):
         assert len(loops()) == (0 if step < 12 else 10)
         for name in names:
             op.modify(("configmaps", name), {"data": {"mode": "theirs"}})
+
+
+def test_children_with_new_names_use_bounded_memory_and_hide_no_loop(start, loops, monkeypatch):
+    monkeypatch.setattr(detector, "_MAX_COUNTS", 5)
+    task = {"number": 0}
+
+    def children(spec):
+        return [deployment(checksum=secrets.token_hex()), manifest("v1", "ConfigMap", f"task-{task['number']}")]
+
+    op = start(children, owns=["deployments.apps", "configmaps"])
+    for task["number"] in range(20):
+        report_progress(op)
+    (controller,) = op._process.operator._internals.resource("apps").controllers
+    assert len(controller.loops._counts) == 5
+    (warning,) = loops()
+    assert "Deployment default/web" in warning
 
 
 def test_edits_of_the_owner_are_no_loop(start, loops):
