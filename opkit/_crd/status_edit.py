@@ -1,6 +1,5 @@
 """Turn the edits of the model from `patch.edit_status` into merge patches. Import this module lazily."""
 
-import contextlib
 import copy
 import dataclasses
 from collections.abc import Iterator
@@ -8,7 +7,7 @@ from typing import Any
 
 import pydantic
 
-from opkit._core.api.body import Raw
+from opkit._core.api.body import LEAVES, Raw
 from opkit._core.api.patches import Path, fields_of, same, value_at
 from opkit._crd import models
 from opkit._crd.changes import replacement_value, replaces_containers, with_containers
@@ -38,7 +37,8 @@ class StatusEdit:
         self._errors: dict[str, ValueError] = {}
         self._fields = self._serialize({})
         # A stored value may be readable but not writable, such as a time without a zone. That is no fault of the run.
-        self._unwritable = {name: copy.deepcopy(value) for name, value in _items(self.model) if name in self._errors}
+        fields = _items(self.model) if self._errors else ()
+        self._unwritable = {name: copy.deepcopy(value) for name, value in fields if name in self._errors}
         self._tracked = {id(model): model for model in _mutable_models(self.model)}
         self._forget_assignments()
 
@@ -63,7 +63,7 @@ class StatusEdit:
             return {}
         # Conditions are shared with the `conditions` argument, and with other controllers.
         fields = {key: value for key, value in self._fields.items() if key != "conditions"}
-        return _missing(fields, [self._stored, *(status or {} for status in statuses)], schema_of(self.type))
+        return _missing(fields, [self._stored, *[status or {} for status in statuses]], schema_of(self.type))
 
     def check(self) -> None:
         """Raise `ValueError` if `take_changes` has left out an edit because it can't be serialized."""
@@ -73,7 +73,7 @@ class StatusEdit:
 
     def _note_unedited(self, patch: Raw, before: Raw) -> None:
         fields = dict(fields_of(patch))
-        if all(len(path) == 1 for path in fields):
+        if max(map(len, fields), default=1) == 1:
             return
         assigned_singly = dict(fields_of(self._assigned(with_maps=False)))
         unset = dict(fields_of(self._assigned())).keys() - dict(fields_of(self._assigned(exclude_unset=True))).keys()
@@ -85,13 +85,15 @@ class StatusEdit:
 
     def _assigned(self, *, with_maps: bool = True, exclude_unset: bool = False) -> Raw:
         """Return the assigned fields as JSON. Without `with_maps`, assigning a whole map or model does not count."""
-        if names := self._assignments(self.model, with_maps):
-            with contextlib.suppress(ValueError):  # `check` reports it
-                fields: Raw = models.adapter(self.type).dump_python(
-                    self.model, mode="json", by_alias=True, include=names, exclude_unset=exclude_unset, warnings=False
-                )
-                return fields
-        return {}
+        if not (names := self._assignments(self.model, with_maps)):
+            return {}
+        try:
+            fields: Raw = models.adapter(self.type).dump_python(
+                self.model, mode="json", by_alias=True, include=names, exclude_unset=exclude_unset, warnings=False
+            )
+        except ValueError:  # `check` reports it
+            return {}
+        return fields
 
     def _assignments(self, value: Any, with_maps: bool) -> dict[Any, Any]:
         """
@@ -102,7 +104,7 @@ class StatusEdit:
         is_tracked = id(value) in self._tracked
         if not is_tracked and not isinstance(value, dict):
             return {}
-        nested = {name: names for name, field in _items(value) if (names := self._assignments(field, with_maps))}
+        nested = {name: names for name, field in _containers(value) if (names := self._assignments(field, with_maps))}
         assigned = value.model_fields_set if is_tracked else ()
         return nested | {name: True for name in assigned if with_maps or not _is_map(getattr(value, name, None))}
 
@@ -113,9 +115,10 @@ class StatusEdit:
     def _serialize(self, before: Raw) -> Raw:
         """Return the model as JSON. A field that can't be serialized stays as it was `before`."""
         self._errors = {}
-        with contextlib.suppress(ValueError):
+        try:
             return dict(models.written(self.type, self.model))
-        fields = dict(before)
+        except ValueError:
+            fields = dict(before)
         for name, _ in _items(self.model):
             try:
                 fields |= models.written(self.type, self.model, only={name})
@@ -126,12 +129,12 @@ class StatusEdit:
 
 def _read(type_: Any, raw: Raw) -> Any:
     """Return a status as a model. Raises `TypeError` if a required field has no value."""
-    errors = []
-    with contextlib.suppress(Exception):  # `read_status` handles whatever a user's validator raises
-        try:
-            return models.validate(type_, raw.get("status") or {})
-        except pydantic.ValidationError as error:
-            errors = error.errors(include_input=False)
+    try:
+        return models.validate(type_, raw.get("status") or {})
+    except pydantic.ValidationError as error:
+        errors = error.errors(include_input=False)
+    except Exception:  # `read_status` handles whatever a user's validator raises
+        errors = []
     name = type_.__name__
     if missing := [str(found["loc"][0]) for found in errors if found["type"] == "missing" and len(found["loc"]) == 1]:
         raise TypeError(
@@ -155,9 +158,17 @@ def _is_frozen(type_: Any) -> bool:
 
 def _items(value: Any) -> list[tuple[Any, Any]]:
     """Return the names and values of the fields of a pydantic model, a dataclass or a dict."""
-    if dataclasses.is_dataclass(value):
-        return [(field.name, getattr(value, field.name)) for field in dataclasses.fields(value)]
-    return list(value.items() if isinstance(value, dict) else pydantic.BaseModel.__iter__(value))
+    if isinstance(value, pydantic.BaseModel):
+        fields = [(name, field) for name, field in vars(value).items() if not name.startswith("_")]
+        return [*fields, *(value.__pydantic_extra__ or {}).items()]
+    if isinstance(value, dict):
+        return list(value.items())
+    return [(field.name, getattr(value, field.name)) for field in dataclasses.fields(value)]
+
+
+def _containers(value: Any) -> list[tuple[Any, Any]]:
+    """Return those of a value's `_items` that are no scalars."""
+    return [(name, field) for name, field in _items(value) if type(field) not in LEAVES]
 
 
 def _mutable_models(value: Any) -> Iterator[pydantic.BaseModel]:
@@ -166,7 +177,7 @@ def _mutable_models(value: Any) -> Iterator[pydantic.BaseModel]:
         yield value
     elif not isinstance(value, dict):
         return
-    for _, field in _items(value):
+    for _, field in _containers(value):
         yield from _mutable_models(field)
 
 
@@ -186,8 +197,9 @@ def _changes(before: Raw, after: Raw, assigned: Raw, schema: Schema) -> Raw:
 
 def _missing(fields: Raw, statuses: list[Any], schema: Schema) -> Raw:
     """Return the fields with a value, at any depth, that none of the statuses has."""
-    if not all(isinstance(status, dict) for status in statuses):
-        return {}
+    for status in statuses:
+        if not isinstance(status, dict):
+            return {}
     missing: Raw = {}
     for key, value in fields.items():
         present = [status[key] for status in statuses if key in status]

@@ -8,6 +8,7 @@ import contextlib
 import dataclasses
 import datetime
 import enum
+import functools
 import hashlib
 import json
 import re
@@ -135,6 +136,7 @@ def digest_of(value: Any) -> str:
     return hashlib.sha256(json.dumps(value, sort_keys=True).encode()).hexdigest()[:16]
 
 
+@functools.lru_cache(maxsize=1024)
 def _key(prefix: str, field: str) -> str:
     domain, _, start = prefix.partition("/")
     return f"{domain}/{group_label_value(start + field)}"

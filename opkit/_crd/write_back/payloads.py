@@ -31,7 +31,7 @@ def restored_patch(
     patch = dict(now)
     for part, field in snapshot.fields(now).items():
         restored = (done or {}).get(part)
-        if (found := readings.of_part(part)) and not same(now[part], restored) and _may_hold_model(field, found):
+        if (found := readings.of_part(part)) and not same(now[part], restored) and may_hold_model(field.value, found):
             merge = Merge(found, is_admission=is_admission, is_explicit=True)
             walk = _PatchWalk(
                 merge, omits_defaults=readings.is_foreign or (part != "status" and not readings.is_patched)
@@ -44,8 +44,6 @@ def restored_patch(
 
 def unedited_in_part(part: str, snapshot: Snapshot, now: Any, readings: list[Reading]) -> set[Path]:
     """Return the fields in a part of a merge patch that a received model holds, and the handler has not edited."""
-    if not _may_hold_model(snapshot, readings):
-        return set()
     return {(part, *path) for reading in readings for path in _unedited_fields(snapshot, now, reading.origin)}
 
 
@@ -70,11 +68,11 @@ def restored_body(snapshot: Snapshot, now: Raw, readings: ObjectReadings) -> Raw
     return body
 
 
-def _may_hold_model(snapshot: Snapshot, readings: list[Reading]) -> bool:
+def may_hold_model(value: Any, readings: list[Reading]) -> bool:
     """Return false for the most common patch, a dict of scalars, which then costs no second validation."""
-    if not isinstance(snapshot.value, dict) or any(snapshot.value is reading.snapshot.value for reading in readings):
+    if not isinstance(value, dict) or not LEAVES.issuperset(map(type, value.values())):
         return True
-    return any(type(value) not in LEAVES for value in snapshot.value.values())
+    return id(value) in [id(reading.snapshot.value) for reading in readings]
 
 
 def _replacement(merge: Merge, snapshot: Snapshot, now: Any, place: Origin | None) -> Any:

@@ -4,7 +4,9 @@ import collections
 import dataclasses
 import itertools
 from collections.abc import Iterator
-from typing import Any, NamedTuple
+from typing import Any
+
+import msgspec
 
 from opkit._core.api.body import LEAVES, Raw
 from opkit._crd.type_caches import cached_by_type
@@ -17,7 +19,7 @@ Leaves = frozenset[tuple[Path, str]]
 """The path and the `repr` of each innermost value in a JSON document, other than null."""
 
 
-class Snapshot(NamedTuple):
+class Snapshot(msgspec.Struct, frozen=True):
     """Hold a value, and the fields or items that it had at one moment."""
 
     value: Any = None

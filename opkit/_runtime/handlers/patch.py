@@ -13,7 +13,7 @@ from opkit._core.api.yaml_dumps import DumpableDict
 from opkit._core.reconcile.external_fields import ExternalFields
 from opkit._core.safe_text import safe_repr
 from opkit._crd.objects import as_json, is_model
-from opkit._crd.write_back.payloads import restored_patch, unedited_in_part
+from opkit._crd.write_back.payloads import may_hold_model, restored_patch, unedited_in_part
 from opkit._crd.write_back.readings import ObjectReadings
 from opkit._crd.write_back.snapshots import take_snapshot
 from opkit._runtime.writer.own_writes import OwnWrite, as_known
@@ -230,9 +230,10 @@ class Patch(DumpableDict):
             return
         self._take_edits()
         written = as_known(dict(self._stored), self._own_writes)
-        defaults = self._edit.missing_defaults(*(body.get("status") for body in (self, written, newest)))
-        self._edit_defaults = combined(self._edit_defaults, defaults)
-        self._add_to_status({key: value for key, value in defaults.items() if not self._is_external(key)})
+        defaults = self._edit.missing_defaults(self.get("status"), written.get("status"), newest.get("status"))
+        if defaults:
+            self._edit_defaults = combined(self._edit_defaults, defaults)
+            self._add_to_status({key: value for key, value in defaults.items() if not self._is_external(key)})
         self._edit.check()
 
     def _unedited_fields(self) -> set[Path]:
@@ -280,8 +281,8 @@ class Patch(DumpableDict):
     def _branch(self, part: str) -> dict[str, Any]:
         if part not in self:
             # A model without changes has a dict that is not in the patch yet.
-            _, changed, unused = self._models.get(part, (None, None, _new_branch(part)))
-            self[part] = _new_branch(part) if changed or unused else unused
+            _, changed, unused = self._models.get(part, (None, None, None))
+            self[part] = _new_branch(part) if changed or unused != {} else unused
         branch: dict[str, Any] = self[part]
         return branch
 
@@ -368,8 +369,12 @@ class Patch(DumpableDict):
         if self._readings.is_foreign:
             parts |= {part for part, value in self.items() if is_model(type(value))}
         for part in parts & self.keys():
+            readings = self._readings.of_part(part)
+            if not may_hold_model(self[part], readings):
+                self._restored[part] = dict(self[part])
+                continue
             now = as_json(self[part], nulls=True)
-            self._unedited |= unedited_in_part(part, take_snapshot(self[part]), now, self._readings.of_part(part))
+            self._unedited |= unedited_in_part(part, take_snapshot(self[part]), now, readings)
             restored = self._restored_part(part)
             self._restored[part] = restored
             if isinstance(self[part], _StatusFields):
