@@ -319,7 +319,7 @@ def as_json(value: Any, nulls: bool | Literal["labels"] = False) -> Any:
     `matchLabels`, so that a manifest with one can be refused.
     """
     # The checks for `Mapping` and for subclasses are slower than those of the exact type.
-    if type(value) is dict or (type(value) is not list and isinstance(value, Mapping)):
+    if type(value) is dict or (type(value) is not list and isinstance(value, (dict, Mapping))):
         copied = {}
         for key, item in value.items():
             if type(item) is not str and type(item) not in LEAVES:

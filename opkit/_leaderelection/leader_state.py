@@ -107,10 +107,7 @@ class LeaderState:
     @property
     def is_held(self) -> bool:
         """Return whether this process may start a reconcile or send an API write right now."""
-        epoch, until = self._valid
-        if self.phase not in _OPEN or epoch != self.epoch:
-            return False
-        return (until == _ALWAYS or self.now() < until) and (self._limit == _ALWAYS or self.now() < self._limit)
+        return self.is_held_since(self.period)
 
     def period_of(self, uid: str) -> Period:
         """Return the period in which an object's active run may write."""
@@ -122,11 +119,14 @@ class LeaderState:
 
         A handler can keep running after leadership was lost and regained.
         """
-        return self.is_held and not period.has_ended
+        epoch, until = self._valid
+        if self.phase not in _OPEN or epoch != self.epoch or period.is_lost or period.leadership.is_lost:
+            return False
+        return (until == _ALWAYS or self.now() < until) and (self._limit == _ALWAYS or self.now() < self._limit)
 
     def check(self, period: Period | None = None) -> None:
         """Raise `ApiError` if this process may not write now, or if `period` has ended."""
-        if not (self.is_held if period is None else self.is_held_since(period)):
+        if not self.is_held_since(period or self.period):
             self._stats.fenced += 1
             raise self.rejection(period or self.period)
 

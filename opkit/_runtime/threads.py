@@ -7,7 +7,6 @@ A thread can't be cancelled, so its work belongs to the handler call that starte
 
 import asyncio
 import concurrent.futures
-import contextlib
 import contextvars
 import functools
 import os
@@ -130,7 +129,7 @@ class _Job(NamedTuple):
 class ExecutorCalls:
     """Collect the functions that one handler call passes to `asyncio.to_thread` or `loop.run_in_executor`."""
 
-    __slots__ = ("_is_closed", "_jobs", "_key", "_threads", "_token")
+    __slots__ = ("_is_closed", "_jobs", "_key", "_outer", "_threads")
 
     def __init__(self, threads: Threads, key: Hashable) -> None:
         """Start collecting. The call's default executor is the one that `threads` has for `key`."""
@@ -138,7 +137,8 @@ class ExecutorCalls:
         self._key = key
         self._jobs: dict[concurrent.futures.Future[Any], _Job] = {}
         self._is_closed = False
-        self._token = _current.set(self)
+        self._outer = _current.get()
+        _current.set(self)
 
     def close(self, *, include_unawaited: bool) -> list[asyncio.Future[Any]]:
         """
@@ -147,8 +147,8 @@ class ExecutorCalls:
         With `include_unawaited`, also return those in the default executor that the handler has not waited for.
         """
         self._is_closed = True
-        with contextlib.suppress(ValueError):  # the garbage collector closes a coroutine in another context
-            _current.reset(self._token)
+        if _current.get() is self:  # the garbage collector closes a coroutine in another context
+            _current.set(self._outer)
         if not self._jobs:
             return []
         jobs = self._jobs.copy().values()  # other threads remove theirs

@@ -4,9 +4,12 @@ Read, copy and serialize object bodies.
 Internally, a body is shared, read-only decoded JSON (`Raw`). Handlers get a private, mutable copy (`Body`).
 """
 
+import functools
 import json
 import re
 from typing import Any
+
+import msgspec
 
 from opkit._core.api.json_errors import error_for
 from opkit._core.api.placeholder import Placeholder
@@ -20,8 +23,12 @@ Raw = dict[str, Any]
 """A decoded JSON object. Treated as read-only everywhere inside opkit."""
 
 
+copy_json = functools.partial(msgspec.to_builtins, enc_hook=str.__str__)
+"""Deep-copy a part of a stored object."""
+
+
 def clone(value: Any) -> Any:
-    """Deep-copy decoded JSON. This is several times faster than `copy.deepcopy`."""
+    """Deep-copy the dicts and lists of a value that need not be JSON, such as one from a handler."""
     if isinstance(value, dict):
         copied = {**value}
         for key, item in value.items():
@@ -79,7 +86,7 @@ def identity(raw: Raw) -> str:
 
     For an object without a UID, its kind, namespace, name and creationTimestamp are used instead.
     """
-    meta = raw.get("metadata") or {}  # inlined: this runs for every event and write
+    meta = raw.get("metadata") or {}
     if uid := meta.get("uid"):
         return uid if type(uid) is str else str(uid)
     parts = (raw.get("kind"), meta.get("namespace"), meta.get("name"), meta.get("creationTimestamp"))
@@ -88,13 +95,13 @@ def identity(raw: Raw) -> str:
 
 def name_of(raw: Raw) -> tuple[str | None, str]:
     """Return the namespace and name of an object."""
-    meta = metadata(raw)
+    meta = raw.get("metadata") or {}
     return meta.get("namespace"), str(meta.get("name"))
 
 
 def reference(raw: Raw) -> str:
     """Return `namespace/name`, or `name` for a cluster-scoped object."""
-    meta = metadata(raw)
+    meta = raw.get("metadata") or {}
     name, namespace = meta.get("name") or "?", meta.get("namespace")
     return f"{namespace}/{name}" if namespace else str(name)
 

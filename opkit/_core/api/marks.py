@@ -134,18 +134,18 @@ def find_mark(part: str, key: object) -> Mark | None:
 
 
 def group_of(raw: Raw) -> str | None:
-    labels = metadata(raw).get("labels")
+    labels = (raw.get("metadata") or {}).get("labels")
     return labels.get(GROUP_LABEL) if isinstance(labels, dict) else None
 
 
 def installation_of(raw: Raw) -> str | None:
-    labels = metadata(raw).get("labels")
+    labels = (raw.get("metadata") or {}).get("labels")
     return labels.get(INSTALLATION_LABEL) if isinstance(labels, dict) else None
 
 
 def labeled_owner_of(raw: Raw) -> str | None:
     """Return the UID in an object's owner label, unless the label was copied from an object with another name."""
-    labels = metadata(raw).get("labels")
+    labels = (raw.get("metadata") or {}).get("labels")
     if not isinstance(labels, dict) or not (uid := labels.get(OWNER_LABEL)):
         return None
     provenance = annotation_of(raw, PROVENANCE_ANNOTATION) or ""
@@ -153,7 +153,7 @@ def labeled_owner_of(raw: Raw) -> str | None:
 
 
 def annotation_of(raw: Raw, key: str) -> str | None:
-    annotations = metadata(raw).get("annotations")
+    annotations = (raw.get("metadata") or {}).get("annotations")
     return annotations.get(key) if isinstance(annotations, dict) else None
 
 

@@ -108,11 +108,11 @@ def accounts_for_changes(write: Any, old: Any, new: Any) -> bool:
 
     `write` is a merge patch, a whole body or a JSON patch. Fields that the server updates on every write are ignored.
     """
-    named = _named_by_operations(write) if isinstance(write, list | tuple) else _named(write)
-    if named is _ALL:
+    named = _named_by_operations(write) if isinstance(write, list | tuple) else write
+    if named is _ALL or not isinstance(named, dict) or write == {}:
         return True
-    if (meta := named.get("metadata", {})) is not _ALL:
-        named["metadata"] = {**meta, **_STAMPS}
+    if (meta := named.get("metadata", _MISSING)) is _MISSING or (isinstance(meta, dict) and meta):
+        named = {**named, "metadata": _STAMPS if meta is _MISSING else {**meta, **_STAMPS}}
     return not _differ_outside(named, old, new)
 
 
@@ -176,19 +176,22 @@ def _path_before_index(pointer: str) -> Path:
 
 
 def _differ_outside(named: Mapping[str, Any], old: Any, new: Any) -> bool:
-    """Return whether two bodies differ outside the fields in `named`."""
+    """Return whether two bodies differ outside the fields in `named`, where all but a filled map is a whole field."""
     # An absent or null map equals an empty one.
     before = old if isinstance(old, dict) else _NOTHING
     after = new if isinstance(new, dict) else _NOTHING
     for key in before.keys() | after.keys():
-        below, one, other = named.get(key), before.get(key), after.get(key)
-        # Skip unchanged subtrees, which make up most of a large body.
-        if below is _ALL or (below is None and same(one, other)):
+        below, one, other = named.get(key, _MISSING), before.get(key), after.get(key)
+        if below is _MISSING:
+            # Skip unchanged subtrees, which make up most of a large body.
+            if one == other and (type(one) is str or same(one, other)):
+                continue
+        elif not (isinstance(below, dict) and below):
             continue
         if isinstance(one, dict) or isinstance(other, dict):
-            if _differ_outside(below or _NOTHING, one, other):
+            if _differ_outside(_NOTHING if below is _MISSING else below, one, other):
                 return True
-        elif below is None or not same(one, other):
+        elif below is _MISSING or not same(one, other):
             return True
     return False
 

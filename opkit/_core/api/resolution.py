@@ -1,6 +1,6 @@
 """Explain why a resource name does not resolve to exactly one resource."""
 
-import dataclasses
+import copy
 from collections.abc import Collection, Iterable, Sequence
 
 from opkit._core.api.resource import Resource, ResourceSelector
@@ -43,7 +43,7 @@ def resolution_error(
         )
         message = f"can't look up {selector}, because API discovery failed for {', '.join(groups)}{advice}"
         return ApiError(message, status=503, reason="DiscoveryFailed")
-    if found := dataclasses.replace(selector, name=selector.name.lower(), version=None).select(served):
+    if found := copy.replace(selector, name=selector.name.lower(), version=None).select(served):
         return _bad_request("Unsupported", f"the server does not serve {selector}; use {_names(found)}")
     if any(map(selector.matches_kind, disabled)):
         message = f"the CustomResourceDefinition of {selector} serves no version; set served: true for one"
@@ -81,7 +81,7 @@ def lookup_error(
     error = resolution_error(selector, served, failed, disabled)
     if isinstance(error, NotFound):
         return ApiError("the server does not serve it; install its CRD, or correct its name and API group", status=404)
-    is_served_otherwise = dataclasses.replace(selector, name=selector.name.lower(), version=None).select(served)
+    is_served_otherwise = copy.replace(selector, name=selector.name.lower(), version=None).select(served)
     return error if error.status == 503 or is_served_otherwise else ApiError(error.message, status=404)
 
 

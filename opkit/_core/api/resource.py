@@ -1,10 +1,13 @@
 """Model API resources (`Resource`) and references to them in kopf's syntax (`ResourceSelector`)."""
 
+import copy
 import dataclasses
 import functools
 import re
 import urllib.parse
 from collections.abc import Iterable, Iterator
+
+import msgspec
 
 from opkit._core.api.names import DNS_1035_LABEL, DOMAIN, bounded
 from opkit._core.safe_text import safe_repr
@@ -130,8 +133,7 @@ def path_segment(text: str, what: str) -> str:
 _segment = functools.lru_cache(maxsize=4096)(path_segment)
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
-class ResourceSelector:
+class ResourceSelector(msgspec.Struct, frozen=True):
     """
     Refer to a resource by name, with an optional group and version.
 
@@ -231,7 +233,7 @@ class ResourceSelector:
     def _in_other_versions(self, resources: list[Resource]) -> list[Resource]:
         best: dict[tuple[str, str], Resource] = {}
         for resource in resources:
-            if dataclasses.replace(self, version=resource.version).matches(resource):
+            if copy.replace(self, version=resource.version).matches(resource):
                 key = (resource.group, resource.plural)
                 if key not in best or version_rank(resource.version) > version_rank(best[key].version):
                     best[key] = resource

@@ -1,5 +1,6 @@
 """Choose the class in a parameter's annotation that describes a function's resource, and pass it to filters."""
 
+import copy
 import dataclasses
 import functools
 import operator
@@ -87,7 +88,7 @@ def is_class_of(cls: type, resource: ResourceSelector) -> bool:
     """Return whether a class may describe a resource, which may be named by its singular, kind or short name."""
     described = resources.named(cls)
     if resource.name.lower() in parameter_names(described):
-        resource = dataclasses.replace(resource, name=described.name)
+        resource = copy.replace(resource, name=described.name)
     return described.may_equal(resource)
 
 

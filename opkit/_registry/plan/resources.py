@@ -5,6 +5,7 @@ As in kubectl, a bare core name (`pods`) means the core resource. Any other bare
 specific selector of that name.
 """
 
+import copy
 import dataclasses
 from collections.abc import Iterable, Sequence
 from typing import Any
@@ -35,7 +36,7 @@ def named(words: Any) -> ResourceSelector:
     selector = selector_of(given)
     # As in kubectl, `pods` of another API group must be qualified with the group.
     if selector.group is None and selector.name.lower() in CORE:
-        return dataclasses.replace(selector, group="")
+        return copy.replace(selector, group="")
     return selector
 
 

@@ -10,8 +10,9 @@ The merge rules, defaults and normal forms of a kind come from `opkit._kubemodel
 import collections
 import functools
 import hashlib
+import itertools
 from collections.abc import Callable, Hashable
-from typing import Any, NamedTuple
+from typing import Any
 
 import msgspec
 
@@ -37,6 +38,8 @@ _ENCODER = msgspec.msgpack.Encoder(decimal_format="number", enc_hook=str.__str__
 
 # Malformed data from a handler, a schema or the cache must lead to a request, which the server then judges.
 _MALFORMED = (AttributeError, LookupError, TypeError, ValueError, OverflowError, RecursionError, DecodeError)
+
+_numbers = itertools.count()
 
 MISSING = sentinel("MISSING")
 
@@ -64,7 +67,7 @@ class SizedDict[K, V](dict[K, V]):
         self._sizes.append((key, size))
 
 
-class Difference(NamedTuple):
+class Difference(msgspec.Struct, eq=False):
     """Describe a value of a manifest that the object lacks, or has in another form."""
 
     path: _Path
@@ -90,6 +93,8 @@ class KindModel:
     def __init__(self, resource: Resource, schema: Raw | None = None) -> None:
         """Create the model from the kind's Go type, or else from its OpenAPI v3 schema."""
         self.resource = resource
+        self.number = next(_numbers)
+        """Tells the results of this model from those of an earlier schema."""
         self.shapes: SizedDict[Hashable, Any] = SizedDict(_SHAPES_SIZE)
         """The shapes of `children/comparer.py`, which hold only for this schema."""
         self._normal_forms: BoundedDict[bytes, None] = BoundedDict(_NORMAL_FORMS)
@@ -154,7 +159,7 @@ class KindModel:
 
 def _digest(differences: list[Difference], manifest: Raw, shape: bytes) -> bytes | None:
     """Return a digest of all that decides on some differences, or `None` if a value can't be encoded."""
-    values = [(path, sent) if live is MISSING else (path, sent, live) for path, sent, live, _ in differences]
+    values = [(one.path, one.sent) if one.live is MISSING else (one.path, one.sent, one.live) for one in differences]
     context = manifest if any(difference.needs_context for difference in differences) else None
     try:
         return hashlib.sha256(_ENCODER.encode((shape, values, context))).digest()

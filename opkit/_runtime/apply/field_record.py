@@ -7,9 +7,8 @@ as `name`; a list without one counts as one field. A field that the record lacks
 
 import base64
 import functools
-import itertools
 import zlib
-from collections.abc import Collection, Iterator
+from collections.abc import Collection
 from typing import Any
 
 from opkit._core.api.body import Raw
@@ -37,7 +36,8 @@ def with_record(manifest: Raw, manager: str, *, is_wanted: bool = True) -> Raw:
     annotations = dict(meta.pop("annotations", {}))
     annotations.pop(record_key(manager), None)
     if is_wanted:
-        paths = list(itertools.islice(_paths(content_of(manifest), "", 0), _MAX_FIELDS + 1))
+        paths: list[str] = []
+        _add_paths(paths, content_of(manifest), "", 0)
         checksums = sorted(set(map(_checksum, paths))) if len(paths) <= _MAX_FIELDS else []
         annotations[record_key(manager)] = base64.b64encode(b"".join(checksums)).decode()
     return {**manifest, "metadata": {**meta, "annotations": annotations} if annotations else meta}
@@ -77,11 +77,17 @@ def _item_name(item: Raw) -> str:
     return f"{key}={item[key]}{protocol}" if key else ""
 
 
-def _paths(value: Any, path: str, depth: int) -> Iterator[str]:
+def _add_paths(paths: list[str], value: Any, path: str, depth: int) -> None:
+    """Append the paths of a value's fields, until there are more than `_MAX_FIELDS`."""
     if not (parts := _parts(value, depth)):
-        yield path
+        paths.append(path)
     for name, part in parts:
-        yield from _paths(part, f"{path}\0{name}", depth + 1)
+        if len(paths) > _MAX_FIELDS:
+            return
+        if type(part) is str:  # most fields
+            paths.append(f"{path}\0{name}")
+        else:
+            _add_paths(paths, part, f"{path}\0{name}", depth + 1)
 
 
 def _select(value: Any, path: str, depth: int, checksums: Collection[bytes]) -> Any:

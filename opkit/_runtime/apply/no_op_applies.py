@@ -7,11 +7,12 @@ the specification.
 """
 
 import asyncio
-import dataclasses
 from collections.abc import Callable, Collection, Sequence
 from typing import NamedTuple
 
-from opkit._core.api.body import Raw, is_deleting, metadata
+import msgspec
+
+from opkit._core.api.body import Raw, metadata
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource
 from opkit._kubemodel import field_sets
@@ -54,7 +55,8 @@ class OwnedCache:
         self._progress = progress
         self.owners = owners
         self._cluster = cluster
-        self._models: dict[Resource, KindModel] = {}
+        self._models: dict[str, KindModel] = {}
+        """By API version."""
         self._expires: float | None = None
         self._fetching = asyncio.Lock()
         store.keeps_applied_fields = True
@@ -72,15 +74,16 @@ class OwnedCache:
         child = found[0]
         if child.get("apiVersion") != resource.api_version or (seen and seen > (version_number(child) or 0)):
             return None
-        return None if is_deleting(child) else found
+        return None if child["metadata"].get("deletionTimestamp") else found
 
     def model(self, resource: Resource) -> KindModel:
         """Return the merge rules and defaults of the kind, as far as they are known."""
         if self._expires is not None and self._expires < asyncio.get_running_loop().time():
             self._models, self._expires = {}, None
-        # Resources are equal even if their CRD has gained or lost the status subresource.
-        if (model := self._models.get(resource)) is None or model.resource.subresources != resource.subresources:
-            model = self._models[resource] = KindModel(resource)
+        # A CRD may gain or lose the status subresource.
+        model = self._models.get(resource.api_version)
+        if model is None or model.resource.subresources != resource.subresources:
+            model = self._models[resource.api_version] = KindModel(resource)
         return model
 
     async def fetch_model(self, resource: Resource) -> bool:
@@ -90,14 +93,13 @@ class OwnedCache:
                 self._expires = asyncio.get_running_loop().time() + _SCHEMA_LIFETIME
                 try:
                     if (schema := await self._cluster.schema(resource)) is not None:
-                        self._models[resource] = KindModel(resource, schema)
+                        self._models[resource.api_version] = KindModel(resource, schema)
                 except ApiError as error:
                     logger.debug("Can't read the schema of %s, so fewer applies are skipped: %s", resource, error)
             return not self.model(resource).needs_schema
 
 
-@dataclasses.dataclass(eq=False, slots=True)
-class Comparison:
+class Comparison(msgspec.Struct, eq=False):
     resource: Resource
     manifest: Raw
     manager: str
@@ -114,8 +116,7 @@ class Comparison:
         return fields is not None and model.is_no_op(self.manifest, response, model.fields(*fields))
 
 
-@dataclasses.dataclass(eq=False, slots=True)
-class CachedApply:
+class CachedApply(msgspec.Struct, eq=False):
     """Give the sender of one apply what the caches know about its child."""
 
     request: ApplyRequest

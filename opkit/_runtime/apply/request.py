@@ -1,9 +1,10 @@
 """Describe an apply and its attempts, and read and patch the stored object on its behalf."""
 
 import contextlib
-import dataclasses
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
+
+import msgspec
 
 from opkit._core.api.body import Raw, metadata
 from opkit._core.api.owner_references import controlling_uid
@@ -20,8 +21,7 @@ from opkit.errors import Conflict, Forbidden, NotFound
 IF_ABSENT = {"resourceVersion": "1"}
 
 
-@dataclasses.dataclass(eq=False, slots=True)
-class ApplyRequest:
+class ApplyRequest(msgspec.Struct, eq=False):
     """Describe who applies which manifest."""
 
     writer: Writer
@@ -43,8 +43,7 @@ class ApplyRequest:
         return self.handled is not None and controlling_uid(live) == self.handled
 
 
-@dataclasses.dataclass(eq=False, slots=True)
-class Attempt:
+class Attempt(msgspec.Struct, eq=False):
     """Describe one attempt to apply an object, given what is known about the stored one."""
 
     body: Raw
@@ -67,7 +66,7 @@ class Uncached(NamedTuple):
     has_origin: bool
 
 
-class Planner:
+class Planner(msgspec.Struct, eq=False):
     """Plan the attempts of an apply without an owner. A subclass adds marks and preconditions for an owner."""
 
     def may_stay_unowned(self, manifest: Raw, cached: Raw) -> bool:

@@ -4,10 +4,10 @@ Skip an apply, or send it as one write, and try again for as long as opkit can r
 `recovery.py` decides what follows a rejection, and the caller's `Planner` chooses the owner.
 """
 
-import contextlib
-import dataclasses
 from collections.abc import Awaitable, Iterable, Sequence
-from typing import cast
+
+import msgspec
+from msgspec.structs import replace
 
 from opkit._client.transport.retries import is_version_on_create
 from opkit._core.api.body import Raw, identity, metadata, reference
@@ -46,7 +46,7 @@ async def _apply_with_nulls(
     request: ApplyRequest, state: ApplyState, planner: Planner, comparison: CachedApply | None
 ) -> Raw:
     def send(body: Raw) -> Awaitable[Raw]:
-        return _apply(dataclasses.replace(request, body=body, with_nulls=request.body), state, planner, comparison)
+        return _apply(replace(request, body=body, with_nulls=request.body), state, planner, comparison)
 
     return await NullForms(request.writer, state, request.resource, request.body).send(send, comparison)
 
@@ -54,7 +54,7 @@ async def _apply_with_nulls(
 async def _apply(request: ApplyRequest, state: ApplyState, planner: Planner, comparison: CachedApply | None) -> Raw:
     writer, resource = request.writer, request.resource
     if comparison is not None and (unchanged := await comparison.find_no_op(request.body)) is not None:
-        writer.skip_apply(unchanged, unchanged.child, request.written_by)
+        writer.skip_applies([unchanged], request.written_by)
         return unchanged.child
     if request.is_complete:
         request.body = with_record(request.body, request.manager)
@@ -68,7 +68,7 @@ async def _apply(request: ApplyRequest, state: ApplyState, planner: Planner, com
         if first.live is not None and not first.obsolete:
             read = Comparison(resource, first.body, request.manager, comparison.caches[0], first.live)
             if read.holds_for(first.live):
-                writer.skip_apply(read, first.live, request.written_by)
+                writer.skip_applies([read], request.written_by)
                 return first.live
     write = Write("apply", resource, name, namespace, None, request.body)
     with writer.sending(write, request.written_by, request.manager) as exchange:
@@ -81,8 +81,7 @@ async def _apply(request: ApplyRequest, state: ApplyState, planner: Planner, com
     return response
 
 
-@dataclasses.dataclass(eq=False, slots=True)
-class _Attempts:
+class _Attempts(msgspec.Struct, eq=False):
     """Send the planner's attempts, and execute the steps that `next_step` chooses between them."""
 
     state: ApplyState
@@ -113,8 +112,7 @@ class _Attempts:
             attempt = await self._migrated(attempt)
         for tries_left in reversed(range(_ATTEMPTS)):
             try:
-                with self.planner.reporting(attempt) if attempt.is_adoption else contextlib.nullcontext():
-                    response = await self._send(attempt)
+                response = await (self._adopt(attempt) if attempt.is_adoption else self._send(attempt))
             except ApiError as error:
                 attempt = await self._recover(Rejection(error, attempt, self._defers_force, is_last=not tries_left))
                 continue
@@ -189,20 +187,18 @@ class _Attempts:
         """Take a child's fields from those who wrote it before. Return whether it has changed since it was read."""
         if _is_only_writer(metadata(live).get("managedFields") or (), self.request.manager):
             return False
-        request = self.request if body is self.request.body else dataclasses.replace(self.request, body=body)
+        request = self.request if body is self.request.body else replace(self.request, body=body)
         return await self.state.migration.from_predecessors(request, live, has_adopted=self._has_adopted)
+
+    async def _adopt(self, attempt: Attempt) -> Raw:
+        with self.planner.reporting(attempt):
+            return await self._send(attempt)
 
     async def _send(self, attempt: Attempt) -> Raw:
         """Send one server-side apply, with the attempt's precondition added to its metadata."""
         body = attempt.body
-        meta = body["metadata"]
-        writer, resource, manager = self.request.writer, self.request.resource, self.request.manager
-        force = self.request.force and not self._defers_force
-        apply = ApiRequest("apply", resource, meta["name"], meta.get("namespace"), None, body, manager, force=force)
-        conditional = apply._replace(body={**body, "metadata": {**attempt.precondition, **meta}})
-        writer.check_leading()
         try:
-            return cast(Raw, await writer.server.send(conditional))
+            return await self._request({**body, "metadata": {**attempt.precondition, **body["metadata"]}})
         except ApiError as error:
             if attempt.precondition is not IF_ABSENT or not is_version_on_create(error):
                 raise
@@ -210,8 +206,17 @@ class _Attempts:
         async with self.state.creating:
             if await self._read() is not None:
                 raise Conflict(f"{body.get('kind')} {reference(body)} was created by another request")
-            writer.check_leading()
-            return cast(Raw, await writer.server.send(apply))
+            return await self._request(body)
+
+    def _request(self, body: Raw) -> Awaitable[Raw]:
+        request, meta = self.request, body["metadata"]
+        force = request.force and not self._defers_force
+        request.writer.check_leading()
+        return request.writer.server.send(
+            ApiRequest(
+                "apply", request.resource, meta["name"], meta.get("namespace"), None, body, request.manager, force=force
+            )
+        )
 
     async def _read(self) -> Raw | None:
         live = await read_stored(self.request.writer, self.request.resource, self.request.body)

@@ -57,7 +57,8 @@ class ApplyState:
         """Follow a write for a handled object to a kind that is not watched."""
         key = name_key(write.resource, {"namespace": write.namespace, "name": write.name})
         if write.verb == "apply":
-            self.unwatched.setdefault(handled, BoundedDict(_MAX_UNWATCHED))[key] = None
+            if key not in self.unwatched.get(handled, ()):
+                self.unwatched.setdefault(handled, BoundedDict(_MAX_UNWATCHED))[key] = None
         elif write.verb == "delete":
             self.unwatched.get(handled, {}).pop(key, None)
             self.forget(key)

@@ -9,8 +9,10 @@ import contextlib
 import dataclasses
 import functools
 import math
-from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Sequence, Set
 from typing import Any, Protocol
+
+import msgspec
 
 from opkit._client.transport.retries import own_conflict
 from opkit._core.api.body import Raw, identity, is_deleting, metadata, reference
@@ -72,22 +74,28 @@ class Definitions(dict[tuple[str, str], Resource]):
         return self.get((manifest.get("apiVersion", ""), manifest.get("kind", ""))) if self else None
 
 
+class Reach(msgspec.Struct, frozen=True):
+    """Describe the children that a handler may write with `cluster.sync`."""
+
+    owned: Sequence[Watched]
+    """The watches of the resources that `owns=` names."""
+    owning_any: Sequence[DynamicKinds]
+    """The dynamic kinds of the controllers with `owns="*"`."""
+    crosses_namespaces: bool
+
+
 class Secondaries(Protocol):
     """Define what a call needs of its controller's secondary objects. `handlers/secondaries.py` has the details."""
 
     missing_kinds: MissingKinds
 
-    def owned(self, handler: Handler) -> Sequence[Watched]: ...
-
-    def owning_any(self, handler: Handler) -> Sequence[DynamicKinds]: ...
-
-    def crosses_namespaces(self, handler: Handler) -> bool: ...
+    def reach_of(self, handler: Handler) -> Reach: ...
 
     def caches_of(self, resource: Resource) -> Sequence[OwnedCache]: ...
 
     async def children(self, handler: Handler, primary: Raw, labels: str) -> Sequence[tuple[Resource, Raw]]: ...
 
-    def count_children(self, primary: Raw) -> int | None: ...
+    def has_only(self, primary: Raw, uids: Set[str]) -> bool: ...
 
     def referenced(self, primary: Raw, resource: Resource) -> Collection[tuple[str | None, str]] | None: ...
 
@@ -114,20 +122,19 @@ class ControllerParts:
     """The loop detector's callback for each create and apply. It gets the handled object too."""
 
 
-@dataclasses.dataclass(eq=False, slots=True, kw_only=True)
-class HandlerCall:
+class HandlerCall(msgspec.Struct, eq=False, kw_only=True):
     """Describe a call of any handler, such as a poll or a webhook, and resolve what its requests name."""
 
     writer: Writer
     manager: str
-    state: ChildrenState = dataclasses.field(default_factory=ChildrenState)
+    state: ChildrenState = msgspec.field(default_factory=ChildrenState)
     raw: Raw | None = None
     """The object that the handler is called for, if any."""
     namespace: str | None = None
     written_by: WrittenBy | None = None
-    definitions: Definitions = dataclasses.field(default_factory=Definitions)
+    definitions: Definitions = msgspec.field(default_factory=Definitions)
     """The kinds whose CRDs the call has written, and which the API server serves only a moment later."""
-    seen: dict[tuple[str, str | None, str], float] = dataclasses.field(default_factory=dict)
+    seen: dict[tuple[str, str | None, str], float] = {}
     """
     The resource versions of the watched objects that the call has read, by kind, namespace and name.
 
@@ -223,8 +230,7 @@ class HandlerCall:
         return await self.writer.server.resolve(selector)
 
 
-@dataclasses.dataclass(eq=False, slots=True, kw_only=True)
-class ObjectCall(HandlerCall):
+class ObjectCall(HandlerCall, kw_only=True):
     controller: ControllerParts
     handler: Handler
     subject: Subject
@@ -235,16 +241,20 @@ class ObjectCall(HandlerCall):
     """The served version of the object's resource, which may be newer than that of `raw`."""
     is_reconciling: bool
     """Whether the reconcile handler is running, as opposed to a finalizer, a delete handler or `on_invalid`."""
-    triggers: Collection[Trigger] = ()
+    trusts_cache: bool = False
+    """
+    Whether the cache may save a request. A resync repairs a stale cache. A finalizer or a delete handler may be the
+    last run, so no later event could do that.
+    """
     may_loop: bool = False
     """Whether only secondary objects have triggered this reconcile, so that its writes may belong to a loop."""
     is_gone: bool = False
     """Whether the handler is a delete handler whose object is not known to exist."""
-    own_writes: list[OwnWrite] = dataclasses.field(default_factory=list)
-    own_reads: list[Raw] = dataclasses.field(default_factory=list)
+    own_writes: list[OwnWrite] = []
+    own_reads: list[Raw] = []
     """The states of the object that the handler has read, on which a list in its patch may be based."""
-    pruning_delays: list[float] = dataclasses.field(default_factory=list)
-    used_external_fields: set[str] = dataclasses.field(default_factory=set)
+    pruning_delays: list[float] = []
+    used_external_fields: set[str] = set()
     collector_wait: CollectorWait | None = None
     missed_reads: MissedReads | None = None
 

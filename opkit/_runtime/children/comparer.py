@@ -2,107 +2,96 @@
 Decide from the cache whether an apply would change a child (rules 7.25 to 7.27). No I/O.
 
 Most children of a kind have the same *shape*: the same `managedFields`, and marks that differ only in names and UIDs.
-What follows from a shape is worked out once.
+What follows from a shape is worked out once. Each child also keeps its last *verdict* that an apply changes nothing,
+which holds for as long as the manifest and the child, apart from its status, stay the same.
 """
 
 from collections.abc import Hashable
 from typing import NamedTuple
 
+import msgspec
+
 from opkit._core.api.body import Raw
 from opkit._core.api.marks import OWNER_LABEL, OWNERSHIP_MARKS, PARTS, PROVENANCE_ANNOTATION, find_mark
 from opkit._core.api.resource import Resource
 from opkit._core.api.tool_marks import LEFT_OUT
-from opkit._core.reconcile.triggers import Trigger
 from opkit._kubemodel.field_sets import field, name_of
 from opkit._runtime.apply.no_op_applies import Comparison, Fields, OwnedCache, fields_of
 from opkit._runtime.cache.applied_fields import PackedEntries
 from opkit._runtime.children.call import ObjectCall
 from opkit._runtime.children.rules.inherited import needed_opt_out
 from opkit._runtime.children.rules.manifests import add_owner, encode_string_data
-from opkit._runtime.children.rules.marks import origin_of
+from opkit._runtime.children.rules.marks import HELM_POLICY_ANNOTATION, origin_of
 from opkit._runtime.children.rules.ownership import Ownership, has_same_marks
+from opkit._runtime.children.state import AddedMarks
 from opkit._runtime.writer.kind_schemas import may_have_null
-lazy from opkit._runtime.apply.apply_comparison import OwnedFields
+lazy from opkit._runtime.apply.apply_comparison import KindModel, OwnedFields
 
 # A named tuple evaluates its annotations, so an alias keeps this import lazy.
 type _OwnedFields = OwnedFields
 
 _NOTHING: Raw = {}
-_REWRITTEN = ("opkit/", *(key for _, key in LEFT_OUT))
+_REWRITTEN = ("opkit/", HELM_POLICY_ANNOTATION, *(key for _, key in LEFT_OUT))
 _COMMON_MARKS = [(part, key) for part, key in OWNERSHIP_MARKS if key not in (OWNER_LABEL, PROVENANCE_ANNOTATION)]
 
 _Cached = tuple[OwnedCache, Raw, PackedEntries | None]
 
 
+_encode = msgspec.msgpack.Encoder(decimal_format="number", enc_hook=str.__str__).encode
+
+
 class Shape(NamedTuple):
     """Describe children whose owner and marks an apply leaves as they are."""
 
-    marks: list[tuple[str, tuple[str, ...]]]
-    """The keys that opkit adds to the labels and to the annotations."""
+    marks: AddedMarks
     fields: _OwnedFields
     """The managed fields, without those marks and the owner reference."""
 
-    def marked(self, manifest: Raw, child: Raw) -> Raw:
-        """Return a manifest as it would be sent, which is with the owner and the marks that its child has."""
-        stored = child["metadata"]
-        meta = manifest["metadata"].copy()
-        if "ownerReferences" in stored:
-            meta["ownerReferences"] = [stored["ownerReferences"][0].copy()]  # a copy, because observers get it
-        for part, keys in self.marks:
-            values = meta[part] = meta.get(part, _NOTHING).copy()
-            for key in keys:
-                values[key] = stored[part][key]
-        return {**manifest, "metadata": meta}
-
 
 def compare_unmarked(call: ObjectCall, resource: Resource, manifest: Raw, ownership: Ownership) -> Comparison | None:
-    """Compare a manifest that has no owner and no marks yet, if that needs no request."""
+    """
+    Compare a manifest that has no owner and no marks yet. The result's manifest has those of the child.
+
+    Return `None` if the child's shape does not show that they stay, or if the comparison needs a request.
+    """
     if "stringData" in manifest and resource.kind_key == ("", "secrets"):
         encode_string_data(manifest)
     body = call.writer.unset.omit_without_request(resource, manifest) if may_have_null(manifest) else manifest
-    return None if body is None else compare(call, resource, call.manager, ownership, body, False)
+    if body is None or "resourceVersion" in body["metadata"]:
+        return None
+    if (cached := find(call, "apply", resource, body["metadata"])) is None or (packed := cached[2]) is None:
+        return None
+    cache, child, _ = cached
+    model = cache.model(resource)
+    inputs = _hash_of_inputs(body, child, packed, ownership, model)
+    uid = child["metadata"].get("uid")
+    if inputs is not None and (verdict := call.state.verdicts.get(uid)) is not None and verdict[0] == inputs:
+        marks, is_no_op = verdict[1], True
+    elif (shape := _known_shape(call, resource, body, cached, ownership, model)) is not None:
+        marks, is_no_op = shape.marks, model.is_no_op(body, child, shape.fields, packed.compressed)
+        if is_no_op and inputs is not None:
+            call.state.verdicts[uid] = (inputs, marks)
+    else:
+        return None
+    if "ownerReferences" not in child["metadata"] and needed_opt_out(body, ownership.owner):
+        return None
+    sent = _marked(body, child, marks)
+    return Comparison(resource, sent, call.manager, cache, child, is_no_op, not is_no_op and model.needs_schema)
 
 
 def compare(
-    call: ObjectCall,
-    resource: Resource,
-    manager: str,
-    ownership: Ownership | None,
-    manifest: Raw,
-    is_marked: bool = True,
+    call: ObjectCall, resource: Resource, manager: str, ownership: Ownership | None, manifest: Raw
 ) -> Comparison | None:
-    """
-    Compare a manifest with its child. Return `None` if the cache can't decide, or the ownership may change.
-
-    Without `is_marked`, only the result's manifest has its owner and marks, which the child's shape provides.
-    """
+    """Compare a manifest with its child. Return `None` if the cache can't decide, or the ownership may change."""
     meta = manifest["metadata"]
     if "resourceVersion" in meta or (cached := find(call, "apply", resource, meta)) is None:
         return None
     cache, child, packed = cached
-    if packed is None:
+    if packed is None or (settled := _settled_fields(call, resource, manager, ownership, manifest, cached)) is None:
         return None
     model = cache.model(resource)
-    if ownership is not None and not is_marked:
-        if not _is_plain(meta) or (common := _common_marks(child, ownership)) is None:
-            return None
-        key = (ownership.options, common, packed.compressed)
-        try:
-            shape: Shape | None = model.shapes[key]
-        except KeyError:
-            shape = _shape_of(call, resource, cached, ownership)
-            model.shapes.put(key, shape, packed.size + len(repr(common)))
-        if shape is None or ("ownerReferences" not in child["metadata"] and needed_opt_out(manifest, ownership.owner)):
-            return None
-        fields = shape.fields
-        sent = shape.marked(manifest, child)
-    elif (settled := _settled_fields(call, resource, manager, ownership, manifest, cached)) is not None:
-        fields = model.fields(*settled)
-        sent = manifest
-    else:
-        return None
-    is_no_op = model.is_no_op(manifest, child, fields, packed.compressed)
-    return Comparison(resource, sent, manager, cache, child, is_no_op, not is_no_op and model.needs_schema)
+    is_no_op = model.is_no_op(manifest, child, model.fields(*settled), packed.compressed)
+    return Comparison(resource, manifest, manager, cache, child, is_no_op, not is_no_op and model.needs_schema)
 
 
 def is_current(call: ObjectCall, comparison: Comparison) -> bool:
@@ -113,9 +102,7 @@ def is_current(call: ObjectCall, comparison: Comparison) -> bool:
 
 def may_skip(call: ObjectCall, verb: str, resource: Resource) -> bool:
     """Return whether the cache may save a request."""
-    # A finalizer or a delete handler may be the last run, so no later event could correct a stale cache.
-    is_enabled = call.is_reconciling and Trigger.RESYNC not in call.triggers
-    return is_enabled and not call.state.switches.must_send(verb, resource)
+    return call.trusts_cache and not call.state.switches.must_send(verb, resource)
 
 
 def find(call: ObjectCall, verb: str, resource: Resource, meta: Raw) -> _Cached | None:
@@ -127,6 +114,51 @@ def find(call: ObjectCall, verb: str, resource: Resource, meta: Raw) -> _Cached 
         if (found := cache.trusted_child(resource, name, namespace, seen)) is not None:
             return (cache, *found) if may_skip(call, verb, resource) else None
     return None
+
+
+def _hash_of_inputs(
+    manifest: Raw, child: Raw, packed: PackedEntries, ownership: Ownership, model: KindModel
+) -> int | None:
+    """Return a hash of all that `_known_shape` and `is_no_op` depend on, or `None` if a value can't be encoded."""
+    compared = {**child, "metadata": {**child["metadata"], "resourceVersion": None, "managedFields": None}}
+    if "status" not in manifest:
+        compared.pop("status", None)
+    owner = (ownership.reference, ownership.owner["metadata"].get("namespace"), ownership.manager)
+    try:
+        return hash(
+            _encode((manifest, compared, packed.compressed, owner, ownership.options, ownership.author, model.number))
+        )
+    except TypeError, ValueError, OverflowError, RecursionError:
+        return None
+
+
+def _known_shape(
+    call: ObjectCall, resource: Resource, manifest: Raw, cached: _Cached, ownership: Ownership, model: KindModel
+) -> Shape | None:
+    """Return a child's shape, if it has one that holds for a manifest. It is worked out for the first such child."""
+    _, child, packed = cached
+    if packed is None or not _is_plain(manifest["metadata"]) or (common := _common_marks(child, ownership)) is None:
+        return None
+    key = (ownership.options, common, packed.compressed)
+    try:
+        shape: Shape | None = model.shapes[key]
+    except KeyError:
+        shape = _shape_of(call, resource, cached, ownership)
+        model.shapes.put(key, shape, packed.size + len(repr(common)))
+    return shape
+
+
+def _marked(manifest: Raw, child: Raw, marks: AddedMarks) -> Raw:
+    """Return a manifest as it would be sent, which is with the owner and the marks that its child has."""
+    stored = child["metadata"]
+    meta = manifest["metadata"].copy()
+    if "ownerReferences" in stored:
+        meta["ownerReferences"] = [stored["ownerReferences"][0].copy()]  # a copy, because observers get it
+    for part, keys in marks:
+        values = meta[part] = meta.get(part, _NOTHING).copy()
+        for key in keys:
+            values[key] = stored[part][key]
+    return {**manifest, "metadata": meta}
 
 
 def _entries_of(call: ObjectCall, cached: _Cached) -> list[Raw]:
@@ -197,6 +229,8 @@ def _common_marks(child: Raw, ownership: Ownership) -> Hashable:
     origin = annotations.get(PROVENANCE_ANNOTATION)
     if references not in (None, [ownership.reference]) or labels.get(OWNER_LABEL, uid) != uid:
         return None
+    if HELM_POLICY_ANNOTATION in annotations:
+        return None  # its value may retain the child
     if origin is not None and origin != origin_of(child, ownership.author.operator, ownership.owner, uid):
         return None
     is_local = meta.get("namespace") == ownership.owner["metadata"].get("namespace")

@@ -6,13 +6,12 @@ Each apply with an owner therefore carries a precondition, and the child is read
 """
 
 import contextlib
-import dataclasses
 import functools
 from collections.abc import Sequence
 
 import msgspec
 
-from opkit._core.api.body import Body, Raw, identity, is_deleting, metadata, reference
+from opkit._core.api.body import Body, Raw, copy_json, identity, is_deleting, metadata, reference
 from opkit._core.api.marks import KEEP_ANNOTATION, OWNER_LABEL, PROVENANCE_ANNOTATION, annotation_of, is_kept
 from opkit._core.api.owner_references import (
     AlreadyTaken,
@@ -224,11 +223,11 @@ async def apply(
             unowned = {key: value for key, value in meta.items() if key != "ownerReferences"}
             compared = comparer.compare_unmarked(handled, resource, {**manifest, "metadata": unowned}, ownership)
         if compared is not None and compared.is_no_op:
-            return skip(call, compared)
+            return skip(call, [compared])[0]
         for cached in call.writer.cached(resource, name, namespace):
             lacked_origin = annotation_of(cached, PROVENANCE_ANNOTATION) is None
             if identity(cached) in call.state.given_origin:  # a client that removes it would cause a loop
-                ownership = dataclasses.replace(ownership, options=ownership.options._replace(adds_origin=False))
+                ownership = msgspec.structs.replace(ownership, options=ownership.options._replace(adds_origin=False))
             manifest = ownership.prepared(manifest, cached)
     if resource.kind == CRD_KIND:
         call.definitions.add(manifest)
@@ -259,15 +258,18 @@ async def apply(
             raise
     if lacked_origin and annotation_of(stored, PROVENANCE_ANNOTATION) is not None:
         call.state.given_origin[identity(stored)] = None
-    # Copy the response only if the cache keeps it too. This is the most common call, so the saving matters.
-    return Body.of(stored) if call.writer.watches(resource) else Body.taking(stored)
+    return Body.taking(copy_json(stored))
 
 
-def skip(call: HandlerCall, comparison: Comparison) -> Body:
-    if comparison.resource.kind == CRD_KIND:
-        call.definitions.add(comparison.manifest)
-    call.writer.skip_apply(comparison, comparison.child, call.written_by)
-    return Body.taking(msgspec.to_builtins(comparison.child))  # the fastest deep copy of plain JSON
+def skip(call: HandlerCall, comparisons: Sequence[Comparison]) -> list[Body]:
+    """Record applies that would change nothing, and return their cached children."""
+    call.writer.skip_applies(comparisons, call.written_by)
+    children = []
+    for comparison in comparisons:
+        if comparison.resource.kind == CRD_KIND:
+            call.definitions.add(comparison.manifest)
+        children.append(Body.taking(copy_json(comparison.child)))
+    return children
 
 
 def find_created(call: ObjectCall, resource: Resource, manifest: Raw, ownership: Ownership) -> Raw | None:
@@ -295,7 +297,6 @@ def _unowned_planner(call: HandlerCall, resource: Resource, manifest: Raw) -> Pl
     return _TrackedPlanner(call.raw) if is_tracked else Planner()
 
 
-@dataclasses.dataclass(eq=False, slots=True)
 class ChildPlanner(Planner):
     """Gather the evidence for `decide_write`, and turn its action into an attempt."""
 
@@ -371,10 +372,12 @@ class ChildPlanner(Planner):
     def summarize(self, manifest: Raw, sent: Raw, response: Raw) -> Uncached | None:
         if not metadata(response).get("uid"):
             return None
-        # Without an owner, the next apply begins with a read.
+        # Decided as for a cached child. Without an owner, the next apply begins with a read.
+        child = {**response, "metadata": response["metadata"].copy()}
+        child["metadata"].pop("managedFields", None)
         ownership, operator = self.ownership, self.call.state.author.operator
-        is_owned = not ownership.options.is_retained and ownership.is_settled(manifest, response, operator)
-        has_origin = all(annotation_of(sent, key) is not None for key in ORIGIN_KEYS)
+        is_owned = not ownership.options.is_retained and ownership.is_settled(manifest, child, operator)
+        has_origin = None not in [annotation_of(sent, key) for key in ORIGIN_KEYS]
         return Uncached(_pinned(response), self.ownership.reference["uid"] if is_owned else "", has_origin)
 
     async def decide(self, live: Raw) -> tuple[WriteAction, Marks]:
@@ -412,7 +415,6 @@ class ChildPlanner(Planner):
             return owner  # an apply must work with the patch permission alone
 
 
-@dataclasses.dataclass(eq=False, slots=True)
 class _TrackedPlanner(Planner):
     """Plan an apply without an owner, whose manifest has the handled object's place in another tool."""
 
@@ -454,4 +456,5 @@ def _pinned(raw: Raw) -> Raw:
 
     The UID alone would let an apply restore an owner reference that was just removed, as in an orphan deletion.
     """
-    return {field: value for field in ("uid", "resourceVersion") if (value := metadata(raw).get(field))}
+    meta = metadata(raw)
+    return {field: value for field in ("uid", "resourceVersion") if (value := meta.get(field))}

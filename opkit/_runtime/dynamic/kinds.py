@@ -10,7 +10,7 @@ import functools
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping
 from typing import Protocol
 
-from opkit._core.api.body import Raw, identity, metadata
+from opkit._core.api.body import Raw, identity
 from opkit._core.api.resource import Resource, ResourceSelector, TrackedResource
 from opkit._core.timing.clock import Clock
 from opkit._registry.plan.parts import ControllerPlan, Reference
@@ -114,7 +114,7 @@ class DynamicKinds:
             return False
         if watch.count_children(uid) or watch.kind in self._held.get(uid, ()):
             return True
-        return self._scheduler.runs_here and watch.reader.count(uid) is None
+        return self._scheduler.runs_here and watch.reader.may_lack_objects()
 
     def watch_of(self, kind: ResourceSelector, reference: Reference | None = None) -> DynamicWatch:
         """Return the watch of a kind, and start it if needed."""
@@ -144,19 +144,17 @@ class DynamicKinds:
         yield from map(self.watch_of, self._recorded(primary))
         yield from self.referenced(primary)
 
-    def _recorded(self, owner: Raw) -> list[ResourceSelector]:
+    def _recorded(self, owner: Raw) -> tuple[ResourceSelector, ...]:
         try:
-            return recorded_kinds(owner, self.record_key) if self.plan.owned_any else []
+            return recorded_kinds(owner, self.record_key) if self.plan.owned_any else ()
         except ValueError:
-            return []  # `sync` and the finalizer report it
-
-    def _child_needs(self, owner: Raw, kinds: Iterable[ResourceSelector]) -> list[Need]:
-        namespace = None if self.plan.cross_namespace else metadata(owner).get("namespace")
-        return [Need(self.watch_of(kind), namespace) for kind in dict.fromkeys(kinds)]
+            return ()  # `sync` and the finalizer report it
 
     def child_needs(self, owner: Raw) -> list[Need]:
         """Return the kinds of which an object may have children."""
-        return self._child_needs(owner, [*self._recorded(owner), *self._held.get(identity(owner), ())])
+        kinds = dict.fromkeys([*self._recorded(owner), *self._held.get(identity(owner), ())])
+        namespace = None if self.plan.cross_namespace else owner["metadata"].get("namespace")
+        return [Need(self.watch_of(kind), namespace) for kind in kinds]
 
     def referenced(self, primary: Raw) -> dict[DynamicWatch, Collection[Scope]]:
         """Return the watches of the kinds that an object refers to, each with its namespaces."""
@@ -198,7 +196,8 @@ class DynamicKinds:
 
     async def restore_record(self, writer: Writer, owner: Raw) -> Raw:
         """Record the kinds of an owner's cached children, in case another client has removed them."""
-        if self.plan.owned_any and (kinds := self.kinds_with_children(identity(owner))):
+        kinds = self.kinds_with_children(identity(owner)) if self.plan.owned_any else ()
+        if not set(kinds).issubset(self._recorded(owner)):
             with contextlib.suppress(ValueError):  # `sync` reports it
                 return await self.change_record(writer, owner, kinds)
         return owner

@@ -19,17 +19,29 @@ MAX_RECORDED = 2 * MAX_KINDS
 # A plural and an API group.
 _MAX_NAME_LENGTH = 63 + 1 + 253
 
+# Anyone who can edit an owner can make its annotation much longer than a record of its kinds.
+_MAX_CACHED_LENGTH = 4096
+
 
 def record_key(operator: str) -> str:
     return KINDS_PREFIX + dns_label(operator)
 
 
-def recorded_kinds(owner: Raw, key: str) -> list[ResourceSelector]:
+def recorded_kinds(owner: Raw, key: str) -> tuple[ResourceSelector, ...]:
     """Return the well-formed kinds in an owner's annotation. Raises `ValueError` if it has too many."""
-    names = (annotation_of(owner, key) or "").split(maxsplit=MAX_RECORDED)
+    text = annotation_of(owner, key) or ""
+    return (_parse_common if len(text) <= _MAX_CACHED_LENGTH else _parse_all)(text, key)
+
+
+def _parse_all(text: str, key: str) -> tuple[ResourceSelector, ...]:
+    names = text.split(maxsplit=MAX_RECORDED)
     if len(names) > MAX_RECORDED:
         raise InvalidValue(f"the annotation {key} names more than {MAX_RECORDED} kinds; remove those without a child")
-    return [kind for name in names if len(name) <= _MAX_NAME_LENGTH and (kind := _parse(name)) is not None]
+    return tuple(kind for name in names if len(name) <= _MAX_NAME_LENGTH and (kind := _parse(name)) is not None)
+
+
+# Most owners have the same record.
+_parse_common = functools.lru_cache(maxsize=256)(_parse_all)
 
 
 def recording(

@@ -3,7 +3,8 @@
 import asyncio
 import dataclasses
 from collections.abc import Callable
-from typing import NamedTuple
+
+import msgspec
 
 from opkit._core.api.protocol import Lookups
 from opkit._core.api.resource import ResourceSelector
@@ -59,6 +60,8 @@ class DynamicWatch:
 
     def is_listing(self, namespace: Scope) -> bool:
         """Return whether a list is unfinished, and not for lack of a permission."""
+        if self.progress is None or not self.progress.unsynced:
+            return False
         return any(error is None or error.status != 403 for error in self.list_errors(namespace))
 
 
@@ -74,7 +77,7 @@ class DynamicWatches(Lookups):
         ]
 
 
-class Need(NamedTuple):
+class Need(msgspec.Struct, frozen=True):
     """Name a kind that an object needs in one namespace, or with `None` in all that are watched."""
 
     watch: DynamicWatch

@@ -12,9 +12,11 @@ import datetime
 import inspect
 import logging
 from collections.abc import Callable, Collection, Coroutine, Iterable, Mapping, MutableMapping, Sequence
-from typing import Any, ClassVar, NoReturn, Protocol
+from typing import Any, ClassVar, NoReturn
 
-from opkit._core.api.body import Body, Meta, Raw, clone, metadata
+import msgspec
+
+from opkit._core.api.body import Body, Meta, Raw, copy_json, metadata
 from opkit._core.api.conditions import Conditions
 from opkit._core.api.resource import Resource
 from opkit._core.api.watch import MetadataBody
@@ -23,6 +25,7 @@ from opkit._core.reconcile.report import Subject
 from opkit._core.reconcile.triggers import DeleteReason, Trigger
 from opkit._crd.objects import Object, is_foreign, read_object, read_part
 from opkit._crd.write_back.readings import Readings
+from opkit._leaderelection.leader_state import Period
 from opkit._logging import get_logger
 from opkit._redaction.inputs import repeated_inputs, with_inputs
 from opkit._registry.declarations.arguments import NEED_CONTENT, ArgumentGroup, names
@@ -33,7 +36,6 @@ from opkit._runtime.children.collector_wait import CollectorWait
 from opkit._runtime.handlers.copying import share_with_copies
 from opkit._runtime.handlers.patch import Patch
 from opkit._runtime.handlers.values import Event, Memo, Requeue, Secondary, Stopping
-from opkit._runtime.resource.kind import KindState
 from opkit._runtime.writer.own_writes import OwnWrite
 from opkit.errors import ForgottenAwait, InvalidObject
 lazy from opkit._crd.models import adapter
@@ -42,21 +44,20 @@ lazy from opkit._crd.models import adapter
 _MANY = 100
 
 
-class Calls:
+class Calls(msgspec.Struct, eq=False):
     """Track the `cluster` methods that one handler call has invoked, to detect a forgotten `await`."""
 
-    def __init__(self) -> None:
-        self._made: list[tuple[str, Coroutine[Any, Any, Any]]] = []
-        self._many = _MANY
-        self.may_await = False
-        """Whether a synchronous handler has returned an awaitable, so that `cluster` may return coroutines."""
+    made: list[tuple[str, Coroutine[Any, Any, Any]]] = []
+    may_await: bool = False
+    """Whether a synchronous handler has returned an awaitable, so that `cluster` may return coroutines."""
+    _many: int = _MANY
 
     def note[T](self, name: str, coroutine: Coroutine[Any, Any, T]) -> Coroutine[Any, Any, T]:
         """Record a call, and return its coroutine. A name without a dot is that of a `cluster` method."""
-        if len(self._made) >= self._many:  # a handler may make thousands of calls
-            self._made = self.untouched()
-            self._many = max(_MANY, 2 * len(self._made))
-        self._made.append((name, coroutine))
+        if len(self.made) >= self._many:  # a handler may make thousands of calls
+            self.made = self.untouched()
+            self._many = max(_MANY, 2 * len(self.made))
+        self.made.append((name, coroutine))
         return coroutine
 
     async def check(self) -> None:
@@ -70,7 +71,7 @@ class Calls:
             raise ForgottenAwait(f"{names}: called without `await`, so nothing was done")
 
     def untouched(self) -> list[tuple[str, Coroutine[Any, Any, Any]]]:
-        return [call for call in self._made if inspect.getcoroutinestate(call[1]) == inspect.CORO_CREATED]
+        return [call for call in self.made if inspect.getcoroutinestate(call[1]) == inspect.CORO_CREATED]
 
 
 logger = get_logger("opkit.objects")
@@ -81,7 +82,7 @@ Makers = Mapping[str, Callable[[Any], Any]]
 class Source:
     """Provide a handler's arguments by name: the values passed in, and those that `makers` builds on first use."""
 
-    makers: ClassVar[Makers] = {}
+    makers: Makers = frozendict()
 
     is_webhook: ClassVar[bool] = False
     """Whether a synchronous handler runs in a thread pool of its own."""
@@ -96,7 +97,7 @@ class Source:
     """The names of the arguments that the handler has received. The object under another name counts as `body`."""
 
     calls: Calls
-    """Set only if the handler takes `cluster`."""
+    """Set at least if the handler takes `cluster`."""
 
     __deepcopy__ = share_with_copies
 
@@ -138,18 +139,14 @@ class ObjectSource(Source):
     def __init__(self, raw: Raw, resource: Resource, what: str = "", **values: Any) -> None:
         super().__init__(what, resource=resource, **values)
         self.raw = raw
-
-    @property
-    def readings(self) -> Readings:
-        readings: Readings = self.__dict__.setdefault("_readings", Readings())
-        return readings
+        self.readings = Readings()
 
 
 def _body(source: ObjectSource) -> Body:
     """Build `body`. It shares its dicts with `spec`, `status` and `meta`, so that edits show in both."""
     body = MetadataBody() if isinstance(source.raw, MetadataBody) else Body()
     for key, value in source.raw.items():
-        body[key] = getattr(source, key) if key in _PARTS and value else clone(value)
+        body[key] = getattr(source, key) if key in _PARTS and value else copy_json(value)
     body["metadata"] = source.meta
     return body
 
@@ -161,9 +158,9 @@ _ARGUMENTS_OF_PARTS = {"spec": {"spec"}, "status": {"status", "conditions"}, "me
 OBJECT_MAKERS: Makers = {
     # Each part is copied only on request. An empty part comes from the body, to share its edits.
     "body": _body,
-    "spec": lambda source: clone(source.raw.get("spec")) or source.body.spec,
-    "meta": lambda source: Meta(clone(metadata(source.raw))),
-    "status": lambda source: clone(source.raw.get("status")) or source.body.status,
+    "spec": lambda source: copy_json(source.raw.get("spec")) or source.body.spec,
+    "meta": lambda source: Meta(copy_json(metadata(source.raw))),
+    "status": lambda source: copy_json(source.raw.get("status")) or source.body.status,
     "name": lambda source: metadata(source.raw).get("name"),
     "namespace": lambda source: metadata(source.raw).get("namespace"),
     "uid": lambda source: metadata(source.raw).get("uid"),
@@ -261,15 +258,17 @@ class Run(ObjectSource):
 
     handler: Handler
     """The handler being called, set by the invoker."""
+    is_patch_skipped = False
+    """Whether the patch of the finished handler would change nothing."""
     requeue_after: float | None = None
     """The seconds that the handler has passed to `requeue()` for its own object."""
     collector_wait: CollectorWait | None = None
     """The wait for the garbage collector, if the handler is called for a terminating object."""
     retry: int
     logger: logging.LoggerAdapter[logging.Logger]
-    patch: Patch
     stopping: Stopping
     # Built by the controller's tools.
+    patch: Patch
     memo: Memo
     cluster: Any
     external: Any
@@ -297,7 +296,8 @@ class Run(ObjectSource):
         number: int,
         attempt: int,
         trigger: frozenset[Trigger],
-        tools: Tools,
+        period: Period,
+        makers: Makers,
         reason: DeleteReason | None = None,
         collector_wait: CollectorWait | None = None,
         has_default_timeout: bool = False,
@@ -311,7 +311,10 @@ class Run(ObjectSource):
         self.trigger = trigger
         self.reason = reason
         self.collector_wait = collector_wait
-        self.tools = tools
+        self.period = period
+        self.makers = makers
+        self.calls = Calls()
+        self.readings = Readings()
         self.has_default_timeout = has_default_timeout
         self.own_writes: list[OwnWrite] = []
         """The handler's writes to this object through `cluster` and injected clients."""
@@ -345,32 +348,6 @@ class Run(ObjectSource):
         self.stopping.set()
 
 
-class Tools(Protocol):
-    """Build the handler arguments that depend on the controller, such as `cluster`, `requeue` and `event`."""
-
-    kind: KindState
-
-    def call(self, run: Run, handler: Handler) -> ObjectCall: ...
-
-    def cluster(self, run: Run) -> Any: ...
-
-    def external(self, run: Run) -> Any: ...
-
-    def requeue(self, run: Run) -> Requeue: ...
-
-    def event(self, run: Run) -> Event: ...
-
-    def conditions(self, run: Run) -> Conditions: ...
-
-    def memo(self, run: Run) -> Memo: ...
-
-    def secondary(self, run: Run) -> Secondary: ...
-
-    def now(self) -> datetime.datetime: ...
-
-    def fencing_token(self) -> int | None: ...
-
-
 class RunLogger(logging.LoggerAdapter[logging.Logger]):
     """Add the object and the controller to each log record."""
 
@@ -383,36 +360,13 @@ class RunLogger(logging.LoggerAdapter[logging.Logger]):
         return msg, kwargs
 
 
-def _patch(run: Run) -> Patch:
-    patch = Patch(stored=run.raw)
-    if run.handler.resource_class is not None:
-        note_foreign_kind(run.handler, run)
-    patch._readings = run.readings.of(run.raw)
-    patch._own_writes = run.own_writes
-    patch._external_fields = run.tools.kind.external_fields
-    if patch._external_fields.is_incomplete:
-        patch._used_external_fields = run.call.used_external_fields
-    return patch
-
-
-Run.makers = {
+RUN_MAKERS: Makers = {
     **OBJECT_MAKERS,
     "retry": lambda run: run.attempt - 1,
     "logger": RunLogger,
-    "patch": _patch,
     "stopping": lambda run: Stopping(),
-    "call": lambda run: run.tools.call(run, run.handler),
-    "calls": lambda run: Calls(),
-    "memo": lambda run: run.tools.memo(run),
-    "cluster": lambda run: run.tools.cluster(run),
-    "external": lambda run: run.tools.external(run),
-    "requeue": lambda run: run.tools.requeue(run),
-    "event": lambda run: run.tools.event(run),
-    "conditions": lambda run: run.tools.conditions(run),
-    "secondary": lambda run: run.tools.secondary(run),
-    "now": lambda run: run.tools.now(),
-    "fencing_token": lambda run: run.tools.fencing_token(),
 }
+"""The makers that need no controller. `tools.py` adds the others."""
 
 # The arguments of every `Run`. `reason` and `errors` are specific to one kind of handler.
 _ALL = tuple(sorted(names(ArgumentGroup.OBJECT, ArgumentGroup.OPERATOR, ArgumentGroup.RUN, ArgumentGroup.API)))

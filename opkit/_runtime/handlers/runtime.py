@@ -70,9 +70,10 @@ class Runtime:
     """The host of the operator's kopf handlers, if it has any."""
     cache_budget: Budget = dataclasses.field(default_factory=new_budget)
     switches: Switches = dataclasses.field(default_factory=Switches)
-    _client_writes: collections.deque[tuple[_ClientWrite, WrittenBy | None]] = dataclasses.field(
+    client_writes: collections.deque[tuple[_ClientWrite, WrittenBy | None]] = dataclasses.field(
         default_factory=collections.deque
     )
+    """The writes of injected clients that `flush_client_writes` has yet to report."""
 
     def __post_init__(self) -> None:
         self.writer.listeners.append(self._on_write)
@@ -114,7 +115,7 @@ class Runtime:
         _note_own_write(write.payload, write.response)
         run = current_run.get()
         written_by = (run.controller, identity(run.raw)) if run is not None else None
-        self._client_writes.append((write, written_by))
+        self.client_writes.append((write, written_by))
         # No waiting: the loop may be blocked on this thread.
         with contextlib.suppress(RuntimeError):  # the loop is closed
             self.loop.call_soon_threadsafe(self.flush_client_writes)
@@ -125,8 +126,8 @@ class Runtime:
 
         Call this in the event loop's thread.
         """
-        while self._client_writes:
-            self.writer.record(*self._client_writes.popleft())
+        while self.client_writes:
+            self.writer.record(*self.client_writes.popleft())
 
     def kopf_state(self) -> KopfState | None:
         """Return where kopf stores its state in objects, or `None` if no kopf handler is hosted."""

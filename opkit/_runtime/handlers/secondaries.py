@@ -6,12 +6,10 @@ has no known secondary object: a reconcile goes on without it, but can't delete 
 """
 
 import functools
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence, Set
 from typing import Any, NamedTuple, cast
 
-import msgspec
-
-from opkit._core.api.body import Body, Raw, identity, is_deleting, metadata, reference
+from opkit._core.api.body import Body, Raw, copy_json, identity, is_deleting, metadata, reference
 from opkit._core.api.marks import ANCHOR_LABEL, GROUP_LABEL, OWNER_LABEL
 from opkit._core.api.owner_references import reference_to
 from opkit._core.api.protocol import Topology
@@ -24,11 +22,12 @@ from opkit._logging import get_logger
 from opkit._redaction.frames import hide_variables
 from opkit._redaction.values import leaves
 from opkit._registry.plan import options
-from opkit._registry.plan.parts import ControllerPlan, Handler, Reference, Watched
+from opkit._registry.plan.parts import ControllerPlan, Handler, Reference
 from opkit._registry.plan.parts import Secondary as Mapped
 from opkit._runtime.apply.no_op_applies import OwnedCache
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.cache.store import Store, WrittenBy
+from opkit._runtime.children.call import Reach
 from opkit._runtime.children.missed_reads import MissedReads, Read
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.handlers.values import Secondary
@@ -95,9 +94,12 @@ class Secondaries:
             one is not None and (one.takes_all or bool(readers & one.arguments)) for one in (*handlers, *finalizers)
         )
         """Whether any handler can call `secondary()` or `cluster.sync()`, which need to see their own writes."""
+        self._may_read = any(one is not None and (one.takes_all or "secondary" in one.arguments) for one in handlers)
+        """Whether one of the controller's own handlers can call `secondary()`."""
         self._hidden: set[tuple[str, str]] = set()
         """The resources for which a write outside the watch's selectors has been logged."""
         self._callers: set[Handler] = set()
+        self._reach: dict[Handler, Reach] = {}
         self._readers: list[ObjectReader] = []
         self._named_readers: list[ObjectReader] = []
         """The readers that apply to every object. Those of a dynamic kind apply only to the objects that need it."""
@@ -174,7 +176,7 @@ class Secondaries:
         no I/O. Call `release` afterwards, even if this raises.
         """
         problems = self._unrefreshed[identity(primary)] = {}
-        if self._sees_detached(primary, handlers[0]):
+        if self._may_read and self._sees_detached(primary, handlers[0]):
             self.missed_reads[identity(primary)] = MissedReads(functools.partial(self._show, primary))
         for member in self._visible_to(handlers[0]):
             if (dynamic := member.dynamic) is not None:
@@ -300,21 +302,21 @@ class Secondaries:
                 identity(primary), reader.resource, query.name, functools.partial(was_absent, reader)
             )
 
-    def owned(self, handler: Handler) -> list[Watched]:
-        """Return the watches of the resources whose objects a handler may write with `cluster.sync`."""
-        return [one for member in self._visible_to(handler) for one in member._plan.owned]
-
-    def owning_any(self, handler: Handler) -> list[DynamicKinds]:
-        """Return the dynamic kinds of the controllers with `owns="*"` whose children a handler may write."""
-        return [one.dynamic for one in self._visible_to(handler) if one.dynamic is not None and one._plan.owned_any]
-
-    def crosses_namespaces(self, handler: Handler) -> bool:
-        """Return whether a handler may write children in other namespaces with `cluster.sync`."""
-        return any(member._plan.cross_namespace for member in self._visible_to(handler))
+    def reach_of(self, handler: Handler) -> Reach:
+        """Return the children that a handler may write. All controllers exist before the first call."""
+        if handler not in self._reach:
+            members = self._visible_to(handler)
+            self._reach[handler] = Reach(
+                owned=[one for member in members for one in member._plan.owned],
+                owning_any=[one.dynamic for one in members if one.dynamic is not None and one._plan.owned_any],
+                crosses_namespaces=any(member._plan.cross_namespace for member in members),
+            )
+        return self._reach[handler]
 
     def caches_of(self, resource: Resource) -> Sequence[OwnedCache]:
         """Return the caches with which an apply to this resource may be compared."""
-        self._runtime.flush_client_writes()  # an async handler may not have yielded since its write
+        if self._runtime.client_writes:  # an async handler may not have yielded since its write
+            self._runtime.flush_client_writes()
         return self.owned_caches.get(resource.kind_key, ())
 
     async def children(self, handler: Handler, primary: Raw, labels: str) -> list[tuple[Resource, Raw]]:
@@ -344,17 +346,16 @@ class Secondaries:
                 self._retry(uid, is_timed=not self._scheduler.runs_here)
         return list(found.values())
 
-    def count_children(self, primary: Raw) -> int | None:
-        """Return a reconciled object's number of children in all watches, or `None` if the caches may lack some."""
+    def has_only(self, primary: Raw, uids: Set[str]) -> bool:
+        """Return whether a reconciled object certainly has no children but these, as far as `children` would tell."""
+        self._runtime.flush_client_writes()
+        if self._omissions or any(self._unserved.values()):
+            return False
         uid = identity(primary)
-        total = 0
         for reader in self._readers_of(primary):
-            if (count := reader.count(uid) if reader.is_owned else 0) is None:
-                return None
-            total += count
-        if self.dynamic is not None and _lacks_kinds(self.dynamic, primary):
-            return None
-        return None if self._omissions or any(self._unserved.values()) else total
+            if reader.is_owned and not reader.has_only(uid, uids):
+                return False
+        return self.dynamic is None or not _lacks_kinds(self.dynamic, primary)
 
     def referenced(self, primary: Raw, resource: Resource) -> set[tuple[str | None, str]] | None:
         """Return the names of a kind that a primary object refers to. If they are unknown, retry, and return `None`."""
@@ -447,7 +448,7 @@ class Secondaries:
             return
         owned, resource = [reader for reader in readers if reader.is_owned], readers[0].resource
         # With `owns="*"`, a kind has no reader before its first child.
-        may_own = owned or any(dynamic.covers(resource) for dynamic in self.owning_any(handler))
+        may_own = owned or any(dynamic.covers(resource) for dynamic in self.reach_of(handler).owning_any)
         children = self._read_all(owned, primary, handler, None, found.name)  # these may have other names too
         if may_own and not any(identity(child) == identity(found) for _, child in children):
             # A handler may take `LookupError` for a missing child. Users read the text, so it omits the namespace.
@@ -519,8 +520,7 @@ class Secondaries:
             _check_watched(readers, primary, query)
             self._note_read(primary, readers, query, narrowed)
             self._note_omissions(primary, handler, readers if namespace is None else ())
-        # `to_builtins` is the fastest deep copy of plain JSON.
-        return [(MetadataBody if id(raw) in partial else Body).taking(msgspec.to_builtins(raw)) for raw in narrowed]
+        return [(MetadataBody if id(raw) in partial else Body).taking(copy_json(raw)) for raw in narrowed]
 
     def _read_all(
         self, readers: list[ObjectReader], primary: Raw, handler: Handler, namespace: str | None, name: str | None
@@ -550,7 +550,7 @@ class Secondaries:
                 self._unserved[selector] = self._unserved[selector] or ("the resource's CRD has just been installed")
         uid = written_by[1] if written_by is not None else None
         primary = uid if uid in self._store or any(uid in member._store for member in self._group) else None
-        readers = [reader for reader in self._readers if reader.resource.kind_key == write.resource.kind_key]
+        readers = [reader for reader in self._readers if reader.kind_key == write.resource.kind_key]
         for reader in readers:
             reader.on_write(write, response, primary)
         if response is not None and primary in self.missed_reads:

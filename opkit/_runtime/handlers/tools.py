@@ -7,7 +7,7 @@ import datetime
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from opkit._core.api.body import Raw, finalizers, identity, metadata
+from opkit._core.api.body import Raw, finalizers, identity
 from opkit._core.api.conditions import Conditions
 from opkit._core.reconcile.report import Subject
 from opkit._core.reconcile.results import seconds
@@ -17,7 +17,8 @@ from opkit._crd.objects import Object, body_of
 from opkit._logging import get_logger
 from opkit._registry.plan.parts import Handler
 from opkit._runtime.children.call import ControllerParts, ObjectCall
-from opkit._runtime.handlers.run import Run
+from opkit._runtime.handlers.patch import Patch
+from opkit._runtime.handlers.run import RUN_MAKERS, Makers, Run, note_foreign_kind
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.handlers.secondaries import Secondaries
 from opkit._runtime.handlers.values import Event, Memo, Requeue, Secondary
@@ -44,11 +45,42 @@ _REMOVES_FINALIZER = (
 class HandlerTools(ControllerParts):
     secondaries: Secondaries
     runtime: Runtime
+    makers: Makers = dataclasses.field(init=False)
+    """The function that builds each argument of the controller's runs."""
     _removed_finalizers: set[str] = dataclasses.field(default_factory=set, init=False)
 
-    def call(self, run: Run, handler: Handler) -> ObjectCall:
-        call = self._call(handler, Subject(run.raw, run.resource, run.controller, run.number, run.attempt))
-        call.triggers = run.trigger
+    def __post_init__(self) -> None:
+        self.makers = {
+            **RUN_MAKERS,
+            "patch": self.patch,
+            "call": self.call,
+            "memo": self.memo,
+            "cluster": self.cluster,
+            "external": self.external,
+            "requeue": self.requeue,
+            "event": self.event,
+            "conditions": self.conditions,
+            "secondary": self.secondary,
+            "now": lambda run: self.now(),
+            "fencing_token": lambda run: self.runtime.leader_state.fencing_token,
+        }
+
+    def patch(self, run: Run) -> Patch:
+        patch = Patch(stored=run.raw)
+        if run.handler.resource_class is not None:
+            note_foreign_kind(run.handler, run)
+        patch._readings = run.readings.of(run.raw)
+        patch._own_writes = run.own_writes
+        patch._external_fields = self.kind.external_fields
+        if patch._external_fields.is_incomplete:
+            patch._used_external_fields = run.call.used_external_fields
+        return patch
+
+    def call(self, run: Run, handler: Handler | None = None) -> ObjectCall:
+        """Return the record of a run's call. The handler is needed only before the invoker has set it."""
+        subject = Subject(run.raw, run.resource, run.controller, run.number, run.attempt)
+        call = self._call(handler or run.handler, subject)
+        call.trusts_cache = call.is_reconciling and Trigger.RESYNC not in run.trigger
         call.may_loop = call.is_reconciling and Trigger.SECONDARY in run.trigger and _NEW_INPUTS.isdisjoint(run.trigger)
         call.is_gone = run.reason not in (None, DeleteReason.LEFT_SELECTOR)
         call.own_writes = run.own_writes
@@ -67,7 +99,7 @@ class HandlerTools(ControllerParts):
             subject=subject,
             raw=subject.body,
             uid=uid,
-            namespace=metadata(subject.body).get("namespace"),
+            namespace=subject.body["metadata"].get("namespace"),
             resource=self.resource.current,
             writer=self.runtime.writer.for_run(uid),
             manager=self.selector.field_manager,
@@ -91,9 +123,6 @@ class HandlerTools(ControllerParts):
 
     def now(self) -> datetime.datetime:
         return self.runtime.clock.wall()
-
-    def fencing_token(self) -> int | None:
-        return self.runtime.leader_state.fencing_token
 
     def memo(self, run: Run) -> Memo:
         uid = identity(run.raw)

@@ -51,6 +51,9 @@ _NO_PROGRESS = frozenset({"event", "request", "writes", "skipped_applies"})
 
 Decision = tuple[Any, ...]
 
+Child = tuple[str, str | None, str | None]
+"""A kind, a namespace and a name."""
+
 
 class OtherWrite(NamedTuple):
     """Describe a reconcile's write to another object, such as a child."""
@@ -132,17 +135,16 @@ class DecisionLog(Observer):
             more, more_deletions = more + 1, more_deletions + 1
         self._note(uid, "writes", controller, _shared(writes, decisions, "writes"), more, more_deletions)
 
-    def note_skipped_apply(self, uid: str, controller: str, child: tuple[str, str | None, str | None]) -> None:
-        """Add a child's kind, namespace and name to the applies that an object's current reconcile has skipped."""
+    def note_skipped_applies(self, uid: str, controller: str, children: tuple[Child, ...]) -> None:
+        """Add children to the applies that an object's current reconcile has skipped."""
         if (decisions := self._decisions.get(uid)) is None:
             return
-        children, more = (), 0
+        more = 0
         if (place := _place_of("skipped_applies", controller, decisions)) is not None:
-            _, _, _, children, more = decisions.pop(place)
-        if len(children) < _WRITES:
-            self._note(uid, "skipped_applies", controller, _shared((*children, child), decisions, "skipped_applies"), 0)
-        else:
-            self._note(uid, "skipped_applies", controller, children, more + 1)
+            _, _, _, earlier, more = decisions.pop(place)
+            children = earlier + children
+        named = _shared(children[:_WRITES], decisions, "skipped_applies")
+        self._note(uid, "skipped_applies", controller, named, more + len(children) - len(named))
 
     def knows(self, uid: str) -> bool:
         """Return whether an object has a history, even if it was deleted."""
@@ -164,7 +166,8 @@ class DecisionLog(Observer):
         self._note(uid, "delayed", controller, due_in, why)
 
     def on_settled_write(self, uid: str, write: Write, sent: bool, why: str) -> None:
-        self._note(uid, "write", write.verb, write.resource, write.subresource, sent, why)
+        if uid in self._decisions or uid in self._gone:  # most children have no history
+            self._note(uid, "write", write.verb, write.resource, write.subresource, sent, why)
 
     def on_warning(self, uid: str, message: str) -> None:
         self._note(uid, "warning", message)
@@ -229,10 +232,13 @@ def _place_of(kind: str, controller: str, decisions: list[Decision]) -> int | No
 
 
 def _shared[T](writes: tuple[T, ...], decisions: list[Decision], kind: str) -> tuple[T, ...]:
-    """Reuse the record of the newest write from the previous entry, because most reconciles repeat their writes."""
-    for one in reversed(decisions):
-        if one[1] == kind:
-            return (*writes[:-1], one[3][one[3].index(writes[-1])]) if writes[-1] in one[3] else writes
+    """Reuse the records in the previous entry of this kind, because most reconciles repeat their writes."""
+    for decision in reversed(decisions):
+        if decision[1] == kind:
+            known: tuple[T, ...] = decision[3]
+            if known == writes:
+                return known
+            return tuple([known[known.index(one)] if one in known else one for one in writes])
     return writes
 
 

@@ -5,9 +5,10 @@ The patch may hold the only record of something that the handler has done, such 
 """
 
 import contextlib
-import dataclasses
 from collections.abc import Callable, Iterator
 from typing import Any
+
+import msgspec
 
 from opkit._client.transport.retries import is_transient
 from opkit._core.api.body import Raw, identity
@@ -32,8 +33,7 @@ _VERSION = ("metadata", "resourceVersion")
 _INDEPENDENT = (("metadata", "labels"), ("metadata", "annotations"))
 
 
-@dataclasses.dataclass(eq=False, slots=True)
-class UnsentPatch:
+class UnsentPatch(msgspec.Struct, eq=False):
     """Hold what one handler call wants to store in its object."""
 
     subject: Subject
@@ -139,7 +139,7 @@ class UnsentPatches:
 
     def release(self, subject: Subject | None) -> None:
         """Forget the patch of a handler call after its run has sent it, unless that failed for a transient reason."""
-        if subject is None or (patch := self.of(subject)) is None:
+        if subject is None or not self._patches or (patch := self.of(subject)) is None:
             return
         transient = _transient(patch.progress) if patch.progress.errors else []
         if not transient or (all(isinstance(e, StalePatch) for e in transient) and not self.follows_another(patch)):
@@ -200,7 +200,7 @@ class UnsentPatches:
             progress, (facts, _) = executor.progress, patch.progress.facts.prepare(patch.patch)
             for part, response in progress.facts.own_writes:
                 facts = facts.after_write(without(part, [("status", "conditions")]), response)
-            patch.progress = patch.progress._replace(facts=facts)
+            patch.progress = msgspec.structs.replace(patch.progress, facts=facts)
         if transient := _transient(progress):
             raise transient[0]
         for error in progress.errors[:1]:

@@ -11,7 +11,7 @@ from opkit._runtime.cache.progress import UNKNOWN
 from opkit._runtime.cache.store import Store, WrittenBy
 from opkit._runtime.observers.observer import Observer
 from opkit._runtime.resource.kind import KindState
-from opkit._runtime.writer.writer import WatchedResource
+from opkit._runtime.writer.caching import WatchedResource
 
 
 class Caches:

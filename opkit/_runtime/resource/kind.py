@@ -6,7 +6,7 @@ watched. A finalizer that has succeeded in one version counts for all.
 """
 
 import dataclasses
-from collections.abc import Callable, Container, Iterable, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from typing import Any
 
 from opkit._core.api.body import Raw, identity, is_deleting, metadata, reference
@@ -119,11 +119,10 @@ class KindState:
             OtherWrite(write.verb, kind, namespace, name, write.subresource, response is not None),
         )
 
-    def note_skipped_apply(self, write: Write, written_by: WrittenBy | None) -> None:
-        """Add a skipped apply to the history of the object of this kind whose reconcile requested it."""
-        if written_by is not None:
-            child = (write.resource.kind, write.namespace, write.name)
-            self.decision_log.note_skipped_apply(written_by[1], _controller_name(written_by), child)
+    def note_skipped_applies(self, writes: Sequence[Write], written_by: WrittenBy) -> None:
+        """Add skipped applies to the history of the object of this kind whose reconcile requested them."""
+        children = [(write.resource.kind, write.namespace, write.name) for write in writes]
+        self.decision_log.note_skipped_applies(written_by[1], _controller_name(written_by), tuple(children))
 
     def _names(self, write: Write, uid: str) -> bool:
         """Return whether a write is addressed to the cached object with this UID."""

@@ -1,6 +1,6 @@
 """Define how the objects of one secondary resource are read."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Set
 from typing import Protocol
 
 from opkit._core.api.body import Raw
@@ -14,6 +14,7 @@ from opkit.errors import NotSynced
 class ObjectReader(Protocol):
     """Read the objects of one secondary resource for a handler's `secondary()`. `SecondaryReader` implements this."""
 
+    kind_key: tuple[str, str]
     options: WatchOptions
     is_owned: bool
     is_cached: bool
@@ -44,7 +45,9 @@ class ObjectReader(Protocol):
 
     def namespaces_of(self, primary: Raw, name: str) -> Collection[str | None]: ...
 
-    def count(self, uid: str) -> int | None: ...
+    def may_lack_objects(self) -> bool: ...
+
+    def has_only(self, owner: str, uids: Set[str]) -> bool: ...
 
     def is_invalid_referrer(self, primary: Raw) -> bool: ...
 

@@ -6,7 +6,7 @@ Each response is dropped once the watch has caught up with it.
 
 import collections
 import math
-from collections.abc import Iterable
+from collections.abc import Iterable, Set
 
 from opkit._core.api.body import Raw, identity, metadata, name_of
 from opkit._core.bounded_dict import BoundedDict
@@ -74,6 +74,10 @@ class Overlay:
     def is_empty(self) -> bool:
         """Return whether nothing is known beyond the cache, so that `merge` would change nothing."""
         return not self._deleted and not self._namespaces
+
+    def has_only(self, key: Key, uids: Set[str]) -> bool:
+        """Return whether all responses under a primary object's key are for objects with these UIDs."""
+        return key not in self._index or uids >= set(map(identity, self._index[key].values()))
 
     def merge(self, cached: list[Raw], keys: Iterable[Key], lookup: Lookup | None = None) -> list[Raw]:
         """

@@ -9,7 +9,7 @@ See rules 13.8 and 13.9 in the specification.
 import asyncio
 import contextlib
 import re
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Set
 from typing import cast
 
 from opkit._core.api.body import Raw, identity, metadata, name_of, reference
@@ -57,6 +57,7 @@ class SecondaryReader:
         writer: Writer,
         settings: WatchSettings,
     ) -> None:
+        self.kind_key = dependents.relation.resource.current.kind_key
         self.options = watch.options
         self.is_owned = dependents.owner is not None
         self.source: Handler | None = None
@@ -86,6 +87,8 @@ class SecondaryReader:
         self._unwatched: set[Scope] = set()
         """The unwatched namespaces in which this process has written secondary objects."""
         self._refreshing = asyncio.Lock()
+        self._stale_lists = 0
+        """The number of queries that were taken from `_stale`, and are being listed."""
         self._changes = 0
         """The number of writes, lists and notices from the watch, each of which may change the result of `read`."""
 
@@ -279,10 +282,15 @@ class SecondaryReader:
         # A namespace that can't be listed must not keep the children in the others from being pruned.
         return self._read_known(primary, [] if self._dependents.crosses_namespaces else None)
 
-    def count(self, uid: str) -> int | None:
-        """Return the number of an owner's children, or `None` unless the cache has all that `children` would return."""
-        is_complete = self.is_cached and not self._progress.unsynced and self._overlay.is_empty()
-        return self._children.count(uid) if is_complete and self._children is not None else None
+    def may_lack_objects(self) -> bool:
+        """Return whether the cache may lack objects, such as those that this process has just written."""
+        return not self.is_cached or bool(self._progress.unsynced) or not self._overlay.is_empty()
+
+    def has_only(self, owner: str, uids: Set[str]) -> bool:
+        """Return whether `children` would certainly return none but these for the owner with this UID."""
+        if not self.is_cached or self._progress.unsynced or self._children is None:
+            return False
+        return self._children.has_only(owner, uids) and self._overlay.has_only(owner, uids)
 
     def _belonging(self, raw: Raw, primary: Raw) -> Iterable[Raw]:
         namespace, name = name_of(raw)
@@ -306,7 +314,7 @@ class SecondaryReader:
 
     def needs_refresh(self, primary: Raw) -> bool:
         """Return whether a primary object's secondary objects must be listed before they are read."""
-        return bool(self._stale) or self._refreshing.locked() or identity(primary) in self._unknown
+        return bool(self._stale or self._stale_lists or (self._unknown and identity(primary) in self._unknown))
 
     async def refresh(self, primary: Raw) -> None:
         """List from the API server any secondary objects of `primary` that the cache may lack. Raises `ApiError`."""
@@ -323,11 +331,14 @@ class SecondaryReader:
             return  # its watch retries the list
         with self._skip_if_forbidden(primary, query[0], self._denied):
             self._stale.discard(query)  # first, because it may become stale again during the request
+            self._stale_lists += 1
             try:
                 await self._list(query, self._overlay)
             except BaseException:
                 self._stale.add(query)
                 raise
+            finally:
+                self._stale_lists -= 1
 
     def release(self, uid: str) -> None:
         """Drop what was kept for one handler call."""

@@ -177,6 +177,10 @@ class Children(PrimaryIndex):
     def count(self, uid: str) -> int:
         return len(self._uids.get(uid, ()))
 
+    def has_only(self, owner: str, uids: Set[str]) -> bool:
+        """Return whether the owner with this UID has no cached children but these."""
+        return uids >= set(self._uids.get(owner, ()))
+
     def detached_keys(self, owner: Raw, lookup: Lookup | None) -> list[Key]:
         """Return the keys under which an owner's detached children are found, among other objects."""
         return [name_of(owner)] if lookup is None else [name_of(owner), self._place_of(lookup, owner)]

@@ -12,6 +12,7 @@ import asyncio
 import collections
 import contextlib
 import dataclasses
+import functools
 import re
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from typing import Any
@@ -124,7 +125,8 @@ def _without_indices(paths: list[str]) -> set[str]:
 
 def _absent_fields(patch: Raw, body: Raw) -> _Absent:
     """Return the fields that a merge patch sets in the spec and the status, and that a body lacks."""
-    return dict(_absent([{part: patch[part] for part in _PARTS if part in patch}], [body], ""))
+    parts = {part: patch[part] for part in _PARTS if part in patch and patch[part] != body.get(part)}
+    return dict(_absent([parts], [body], "")) if parts else {}
 
 
 def _absent(sent: Sequence[Any], stored: Sequence[Any], prefix: str) -> Iterator[tuple[str, bool]]:
@@ -155,17 +157,16 @@ def _only_removes(value: Any) -> bool:
     return all(map(_only_removes, value.values())) if isinstance(value, dict) and value else value is None
 
 
-def may_have_null(value: Any) -> bool:
-    """Return `False` if a value certainly contains no `None`."""
-    return _may_have(_NIL, value)
-
-
 def _may_have(code: int, value: Any) -> bool:
     """Return whether a value's MessagePack encoding has this byte, which is much faster than searching the value."""
     try:
         return code in _encode(value)
     except TypeError, ValueError, OverflowError:
         return True
+
+
+may_have_null = functools.partial(_may_have, _NIL)
+"""Return `False` if a value certainly contains no `None`."""
 
 
 def omit_all(value: Raw) -> Raw:

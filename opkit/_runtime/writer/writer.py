@@ -2,32 +2,30 @@
 Send the API writes of opkit and of handlers.
 
 A merge patch or an apply that would not change the cached body is skipped (see rules 7.4 and 7.25 in
-the specification). Each response goes into the caches at once, so that they can recognize the watch event
-that the write causes.
+the specification). `caching.py` gives each response to the caches.
 """
 
 import asyncio
 import collections
 import contextlib
-import copy
-import dataclasses
 import functools
 import time
-from collections.abc import Awaitable, Callable, Iterator, Sequence
-from typing import Any, Protocol
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from typing import Any
+
+import msgspec
 
 from opkit._client.transport.retries import has_unknown_outcome, is_unparsable, own_conflict
 from opkit._core.api.body import Raw, identity, metadata, reference
-from opkit._core.api.patches import accounts_for_changes, value_at, would_change
+from opkit._core.api.patches import value_at, would_change
 from opkit._core.api.protocol import ApiRequest, ClusterApi, PatchType, Propagation
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.api.secret_errors import redact_marked
-from opkit._core.api.watch import cached_metadata
 from opkit._leaderelection.leader_state import LeaderState, Period
 from opkit._runtime.cache.progress import UNKNOWN, version_number
 from opkit._runtime.cache.store import EVERYONE, WrittenBy
 from opkit._runtime.observers.observer import Observer, Write
-from opkit._runtime.writer.field_managers import is_last_writer
+from opkit._runtime.writer.caching import CACHED_SUBRESOURCES, Caching, Exchange, SkippedApply, WatchedResource
 from opkit._runtime.writer.kind_schemas import KindSchemas, UnsetFields, may_have_null
 from opkit._runtime.writer.outages import Outages
 from opkit._runtime.writer.rejections import as_invalid
@@ -38,7 +36,7 @@ _VERSION = ("metadata", "resourceVersion")
 
 
 def version_of(raw: Raw) -> str | None:
-    version: str | None = metadata(raw).get("resourceVersion")
+    version: str | None = (raw.get("metadata") or {}).get("resourceVersion")
     return version
 
 
@@ -66,47 +64,15 @@ def with_precondition(
     return {**patch, "metadata": {**(patch.get("metadata") or {}), field: meta[field]}}
 
 
-def is_ours(patch: object, subresource: str | None, bodies: Sequence[Raw], response: Raw) -> bool:
-    """
-    Return whether the resource version in a response was certainly created by this patch.
-
-    A no-op write returns the current version, which may come from another client. That client's watch event must not be
-    ignored as our own: an extra reconcile is cheap, and a missed one is not.
-    """
-    made_for = metadata(patch).get("resourceVersion") if isinstance(patch, dict) else None
-    if made_for is not None and made_for == version_of(response):
-        return False  # the version is unchanged, so the write was a no-op
-    for known in bodies:
-        # A status patch conditional on the cached version is the only possible change, so skip the comparison.
-        is_next = subresource == "status" and made_for is not None and made_for == version_of(known)
-        if identity(known) == identity(response) and not is_next and not accounts_for_changes(patch, known, response):
-            return False
-    return True
-
-
-def _had_effect(patch: object, partial: Sequence[Raw], response: Raw) -> bool:
-    """Return whether a patch's precondition, or the cached metadata, shows that the patch was no no-op."""
-    if isinstance(patch, dict) and (made_for := metadata(patch).get("resourceVersion")):
-        return bool(made_for != version_of(response))
-    after = cached_metadata(response)
-    keys = ("labels", "annotations", "finalizers")
-    differs = all(any(metadata(known).get(key) != metadata(after).get(key) for key in keys) for known in partial)
-    return differs and is_ours(patch, None, partial, after)
-
-
 # Attempts of a patch for one exact object, each with the object's current version.
 _TRIES = 10
-
-# The subresources whose requests and responses always have the form of the object. A Scale, for example, does not.
-_CACHED = (None, "status")
-
 
 # Returns the error if a patch must not be applied to this state of its object.
 _Check = Callable[[Raw], ApiError | None]
 
 _Counts = collections.Counter[tuple[str, str, str]]
 _Listener = Callable[[Write, Raw | None, WrittenBy | None], None]
-_SkipListener = Callable[[Write, WrittenBy | None], None]
+_SkipListener = Callable[[Sequence[Write], WrittenBy], None]
 
 
 class ObjectGone(NotFound):
@@ -117,59 +83,27 @@ class ObjectGone(NotFound):
         return cls(f"{reference(raw)} is gone", details={"name": metadata(raw).get("name")})
 
 
-class WatchedResource(Protocol):
-    """Define how `Writer` reads and updates the caches of a watched resource."""
+class _Abortable(msgspec.Struct, eq=False):
+    """Raise `ApiError` from the requests in the block if `Writer.abandon` is called, which takes no extra task."""
 
-    @property
-    def observer(self) -> Observer:
-        """Return the observer of writes to this resource."""
+    waiting: dict[asyncio.Task[Any], Period]
+    leader_state: LeaderState
+    period: Period
+    _task: asyncio.Task[Any] | None = None
+    _earlier_cancellations: int = 0
 
-    def bodies(self, name: str, namespace: str | None) -> Sequence[Raw]:
-        """Return the newest body with this name from each of the resource's caches of whole objects."""
+    def __enter__(self) -> None:
+        task = asyncio.current_task()
+        if task is not None and task not in self.waiting:  # otherwise an enclosing request covers this one
+            self._task, self._earlier_cancellations = task, task.cancelling()
+            self.waiting[task] = self.period
 
-    def partial_bodies(self, name: str, namespace: str | None) -> Sequence[Raw]:
-        """Return the newest body with this name from each of the resource's metadata-only caches."""
-
-    def begin_write(self, name: str, namespace: str | None) -> None: ...
-
-    def end_write(
-        self, name: str, namespace: str | None, response: Raw | None, *, written_by: WrittenBy | None, created: bool
-    ) -> None: ...
-
-    def mark_stale(self, name: str | None, namespace: str | None, version: float = UNKNOWN) -> None:
-        """
-        Record a write whose result the caches don't get, and the resource version that it has made.
-
-        Without a name, it affects the whole namespace.
-        """
-
-    def track(self, found: Sequence[Raw], since: float) -> None:
-        """
-        Remember objects that a handler has read or written, so that a later list can reveal their deletion.
-
-        `since` is the event loop's time when the API request started.
-        """
-
-
-class SkippedApply(Protocol):
-    """Define what `Writer` needs to know about an apply that was not sent."""
-
-    resource: Resource
-    manifest: Raw
-    manager: str
-
-    def holds_for(self, response: Raw) -> bool:
-        """Return whether the apply would also change nothing in the object as a later write has returned it."""
-
-
-@dataclasses.dataclass(eq=False, slots=True)
-class Exchange:
-    """Hold what the block of `Writer.sending` has sent and received."""
-
-    sent: Any
-    """The body as it was last sent, with the precondition that a patch gets."""
-    written_by: WrittenBy | None
-    response: Raw | None = None
+    def __exit__(self, _: object, error: BaseException | None, __: object) -> None:
+        if (task := self._task) is None or self.waiting.pop(task, None) is not None:
+            return
+        # With more cancellations, the task itself is cancelled.
+        if task.uncancel() <= self._earlier_cancellations and isinstance(error, asyncio.CancelledError):
+            raise self.leader_state.rejection(self.period) from None
 
 
 class Writer:
@@ -190,13 +124,14 @@ class Writer:
         self.skip_listeners: list[_SkipListener] = []
         self._observer = observer
         self._reports_writes = observer.wants("on_write")
+        self._reports_skips = observer.wants("on_skipped_write")
         self._leader_state = leader_state
         self._counts: _Counts = collections.Counter() if counts is None else counts
         self._watched: Callable[[Resource], WatchedResource | None] = lambda resource: None
         self._waiting: dict[asyncio.Task[Any], Period] = {}  # ordered, so that simulations are repeatable
         """The tasks that await a response."""
-        self._skips: dict[tuple[Resource, str | None, str | None], dict[str, SkippedApply]] = {}
-        """The applies that one handler call has skipped, by resource, namespace and name, and then by field manager."""
+        self._skips: dict[tuple[str, str, str | None, str | None], dict[str, SkippedApply]] = {}
+        """The applies that one call has skipped, by API version, plural, namespace and name; then by manager."""
         self._period: Period | None = None
 
     def set_lookup(self, watched: Callable[[Resource], WatchedResource | None]) -> None:
@@ -218,9 +153,8 @@ class Writer:
         Return a `Writer` for one handler call. Once leadership or the claim on the object with this UID is lost, it
         rejects all writes, even if that is regained.
         """
-        writer = copy.copy(self)
-        writer._skips = {}
-        writer._period = self._leader_state.period_of(uid)
+        writer = object.__new__(Writer)  # `copy.copy` takes several times as long
+        vars(writer).update(vars(self), _skips={}, _period=self._leader_state.period_of(uid))
         return writer
 
     @property
@@ -244,9 +178,11 @@ class Writer:
 
     def newest(self, resource: Resource, raw: Raw) -> Raw:
         """Return the newest cached body with the same UID, or `raw` if there is none."""
-        watched, meta, uid = self._watched(resource), metadata(raw), identity(raw)
-        bodies = watched.bodies(meta["name"], meta.get("namespace")) if watched is not None else ()
-        return next((body for body in bodies if identity(body) == uid), raw)
+        watched, meta = self._watched(resource), raw["metadata"]
+        for body in watched.bodies(meta["name"], meta.get("namespace")) if watched is not None else ():
+            if body is raw or identity(body) == identity(raw):
+                return body
+        return raw
 
     def cached(self, resource: Resource, name: str, namespace: str | None) -> Sequence[Raw]:
         """Return the cached bodies with this name, which may have only their metadata."""
@@ -283,18 +219,13 @@ class Writer:
         """
         watched = self._watched(resource)
         bodies = watched.bodies(name, namespace) if watched is not None else ()
-        if target is not None and watched is not None and bodies:
+        if target is not None and watched is not None and bodies and not (len(bodies) == 1 and bodies[0] is target):
             cached, bodies = await self._cached_target(resource, target, watched, bodies)
             target = newest_of(cached, target)
         write = Write("patch", resource, name, namespace, subresource, patch)
-        is_cached = subresource in _CACHED
-        if type == "merge" and bodies and is_cached:
-            for body in bodies:
-                if would_change(body, patch) or (seen and (version_number(body) or 0) < seen):
-                    break
-            else:  # check every store, because one may lag
-                self._skipped(watched, write, bodies[0])
-                return bodies[0]
+        is_cached = subresource in CACHED_SUBRESOURCES
+        if type == "merge" and is_cached and self._skip_if_unchanged(watched, write, bodies, seen):
+            return bodies[0]
         if not is_cached:
             check = None
         if target is not None and check is not None and (conflict := check(target)) is not None:
@@ -306,6 +237,26 @@ class Writer:
             else:
                 exchange.sent, exchange.response = await self._send_pinned(request, target, check)
         return exchange.response
+
+    def skip_status_patch(self, resource: Resource, raw: Raw, patch: Raw) -> bool:
+        """Skip a patch of the status subresource if it changes nothing in `raw`, and that is still the cached body."""
+        name, namespace = raw["metadata"]["name"], raw["metadata"].get("namespace")
+        watched = self._watched(resource)
+        bodies = watched.bodies(name, namespace) if watched is not None else ()
+        if len(bodies) != 1 or bodies[0] != raw:  # the cache may have deserialized it again
+            return False
+        return self._skip_if_unchanged(watched, Write("patch", resource, name, namespace, "status", patch), bodies, 0)
+
+    def _skip_if_unchanged(
+        self, watched: WatchedResource | None, write: Write, bodies: Sequence[Raw], seen: float
+    ) -> bool:
+        """Record a merge patch as skipped if it would change no cached body, and return whether so."""
+        for body in bodies:  # check every store, because one may lag
+            if would_change(body, write.body) or (seen and (version_number(body) or 0) < seen):
+                return False
+        if bodies:
+            self._note_skipped(watched, write, bodies[0])
+        return bool(bodies)
 
     async def _send_pinned(
         self, request: ApiRequest, known: Raw, check: _Check | None
@@ -445,15 +396,20 @@ class Writer:
             exchange.response = await self.server.create(resource, body, namespace, manager=manager)
         return exchange.response
 
-    def skip_apply(self, comparison: SkippedApply, child: Raw, written_by: WrittenBy | None) -> None:
-        """Record an apply that is not sent, because it would not change a child."""
-        self.check_leading()
-        meta = comparison.manifest["metadata"]
-        write = Write("apply", comparison.resource, meta["name"], meta.get("namespace"), None, comparison.manifest)
-        self._skips.setdefault((write.resource, write.namespace, write.name), {})[comparison.manager] = comparison
-        self._skipped(self._watched(write.resource), write, child)
-        for listener in self.skip_listeners:
-            listener(write, written_by)
+    def skip_applies(self, comparisons: Iterable[SkippedApply], written_by: WrittenBy | None) -> None:
+        """Record applies that are not sent, because they would not change their children."""
+        self._leader_state.check(self._period)
+        writes = []
+        for comparison in comparisons:
+            resource, manifest = comparison.resource, comparison.manifest
+            name, namespace = manifest["metadata"]["name"], manifest["metadata"].get("namespace")
+            skips = self._skips.setdefault((resource.api_version, resource.plural, namespace, name), {})
+            skips[comparison.manager] = comparison
+            writes.append(Write("apply", resource, name, namespace, None, manifest))
+            self._note_skipped(self._watched(resource), writes[-1], comparison.child)
+        if written_by is not None:
+            for listener in self.skip_listeners:
+                listener(writes, written_by)
 
     async def replace(
         self,
@@ -514,104 +470,54 @@ class Writer:
 
         It may send several requests, and must call `check_leading` before each further write.
         """
-        self.check_leading()
+        self._leader_state.check(self._period)
         if self._reports_writes:
             self._observer.on_write(write)
+        resource = write.resource
+        skips = self._skips.get((resource.api_version, resource.plural, write.namespace, write.name), {})
         if write.verb == "apply" and manager is not None:
-            self._skips.get((write.resource, write.namespace, write.name), {}).pop(manager, None)
-        exchange = Exchange(write.body, written_by)
-        watched = self._watched(write.resource)
+            skips.pop(manager, None)
+        exchange = Exchange(write, write.body, written_by, manager)
+        watched = self._watched(resource)
+        with Caching(exchange, watched, skips):
+            try:
+                with self._abortable():
+                    yield exchange
+            except BaseException as error:
+                self._report_failure(write, error, written_by)
+                raise
+            self._counts[resource.kind_name, write.verb, "sent"] += 1
+            self._notify(write, exchange.response, written_by)
         is_post = write.verb == "create" and write.subresource is not None
-        caching: contextlib.AbstractContextManager[None] = contextlib.nullcontext()
-        if watched is not None and (is_post or write.verb == "delete" or write.subresource not in _CACHED):
-            # The response may not be the object. Every controller gets the watch event, also the one that caused it.
-            watched.mark_stale(write.name, write.namespace)
-        elif watched is not None and write.name is None:
-            caching = _caching_unnamed(watched, exchange)
-        elif watched is not None:
-            caching = self._caching(watched, write, exchange, manager)
-        with caching, self._reporting(write, exchange), self._abortable():
-            yield exchange
-        if exchange.response is not None and not is_post:
-            self._settled(watched, write, exchange.response)
+        if exchange.response is not None and not is_post and metadata(exchange.response).get("name"):
+            (watched.observer if watched else self._observer).on_settled_write(
+                identity(exchange.response), write, True, ""
+            )
 
-    @contextlib.contextmanager
-    def _caching(
-        self, watched: WatchedResource, write: Write, exchange: Exchange, manager: str | None
-    ) -> Iterator[None]:
-        """Hold back the watch events of an object during a write, and then give the response to the caches."""
-        name, namespace = write.name, write.namespace
-        assert name is not None
-        begun = asyncio.get_running_loop().time()
-        # The response to an apply does not say whether the object is new. Assume so if it is not cached.
-        created = write.verb == "create" or (write.verb == "apply" and not self.cached(write.resource, name, namespace))
-        written_by = exchange.written_by
-        response = None
-        watched.begin_write(name, namespace)
-        try:
-            yield
-            response = exchange.response
-            assert response is not None
-            skips = self._skips.get((write.resource, namespace, name))
-            if skips and not all(skip.holds_for(response) for skip in skips.values()):
-                written_by = None  # the skip was based on a stale cache, and this event may be the only sign of that
-            elif not created and not _is_own_change(watched, write, exchange, manager):
-                written_by = None
-        except ApiError as error:
-            if error.status == 409 and isinstance(write.body, dict) and metadata(write.body).get("name"):
-                watched.track([write.body], begun)  # the object exists
-            raise
-        finally:
-            watched.end_write(name, namespace, response, written_by=written_by, created=created)
-        watched.track([response], begun)
-
-    @contextlib.contextmanager
-    def _reporting(self, write: Write, exchange: Exchange) -> Iterator[None]:
-        """Count the result of a write, complete its error, and notify the listeners."""
-        result, response, is_rejected = "failed", None, False
-        try:
-            yield
-            result, response = "sent", exchange.response
-        except ApiError as error:
-            is_rejected = not has_unknown_outcome(error)
-            redact_marked(error, write.body)
-            error._target = (write.resource.kind, write.namespace, write.name)
-            if is_unparsable(error):
-                invalid = as_invalid(error, write)
-                invalid._target = error._target
-                raise invalid from None
-            raise
-        except TypeError, ValueError:  # could not be serialized
-            is_rejected = True
-            raise
-        finally:
-            self._counts[write.resource.kind_name, write.verb, result] += 1
-            written_by = exchange.written_by
-            if write.subresource not in _CACHED and response and response.get("kind") != write.resource.kind:
-                response = written_by = None  # a Scale or a Status does not show the object; see `record`
-            for listener in () if is_rejected else self.listeners:
-                listener(write, response, written_by)
-
-    @contextlib.contextmanager
-    def _abortable(self) -> Iterator[None]:
-        """Raise `ApiError` from the requests in the block if `abandon` is called, which takes no extra task."""
-        task = asyncio.current_task()
-        if task is None or task in self._waiting:  # an enclosing request covers this one
-            yield
+    def _report_failure(self, write: Write, error: BaseException, written_by: WrittenBy | None) -> None:
+        """Count a failed write, and complete its error. Raises `Invalid` instead if the server can't parse the body."""
+        self._counts[write.resource.kind_name, write.verb, "failed"] += 1
+        if not isinstance(error, ApiError):
+            if not isinstance(error, TypeError | ValueError):  # with these, it could not be serialized
+                self._notify(write, None, written_by)
             return
-        earlier_cancellations = task.cancelling()
-        period = self._waiting[task] = self._period or self._leader_state.period
-        try:
-            yield
-        except asyncio.CancelledError:
-            if task in self._waiting or task.cancelling() > earlier_cancellations + 1:
-                raise  # the task itself is cancelled
-            raise self._leader_state.rejection(period) from None
-        finally:
-            if task in self._waiting:
-                del self._waiting[task]
-            else:
-                task.uncancel()
+        redact_marked(error, write.body)
+        error._target = (write.resource.kind, write.namespace, write.name)
+        if has_unknown_outcome(error):
+            self._notify(write, None, written_by)
+        if is_unparsable(error):
+            invalid = as_invalid(error, write)
+            invalid._target = error._target
+            raise invalid from None
+
+    def _notify(self, write: Write, response: Raw | None, written_by: WrittenBy | None) -> None:
+        if write.subresource not in CACHED_SUBRESOURCES and response and response.get("kind") != write.resource.kind:
+            response = written_by = None  # a Scale or a Status does not show the object; see `record`
+        for listener in self.listeners:
+            listener(write, response, written_by)
+
+    def _abortable(self) -> _Abortable:
+        return _Abortable(self._waiting, self._leader_state, self._period or self._leader_state.period)
 
     def record(self, sent: ClientWrite, written_by: WrittenBy | None) -> None:
         """
@@ -650,44 +556,9 @@ class Writer:
         with self._abortable():
             return await request()
 
-    def _skipped(self, watched: WatchedResource | None, write: Write, cached: Raw) -> None:
-        self._settled(watched, write, cached, sent=False, why="would change nothing")
-        self._observer.on_skipped_write(write)
+    def _note_skipped(self, watched: WatchedResource | None, write: Write, cached: Raw) -> None:
+        observer = watched.observer if watched is not None else self._observer
+        observer.on_settled_write(identity(cached), write, False, "would change nothing")
+        if self._reports_skips:
+            self._observer.on_skipped_write(write)
         self._counts[write.resource.kind_name, write.verb, "skipped"] += 1
-
-    def _settled(
-        self, watched: WatchedResource | None, write: Write, body: Raw, *, sent: bool = True, why: str = ""
-    ) -> None:
-        if metadata(body).get("name"):
-            observer = watched.observer if watched is not None else self._observer
-            observer.on_settled_write(identity(body), write, sent, why)
-
-
-def _is_own_change(watched: WatchedResource, write: Write, exchange: Exchange, manager: str | None) -> bool:
-    """Return whether a write has certainly made all the changes between the cached object and the response."""
-    sent, response, written_by = exchange.sent, exchange.response, exchange.written_by
-    assert write.name is not None and response is not None
-    known = watched.bodies(write.name, write.namespace)
-    if not is_ours(sent, write.subresource, known, response):
-        return False
-    if known or not (partial := watched.partial_bodies(write.name, write.namespace)):
-        return True
-    # Without the old content, only managedFields can show that another client did not change it.
-    if is_last_writer(response, manager) and is_ours(sent, None, partial, cached_metadata(response)):
-        return True
-    is_own_object = written_by is not None and (written_by == EVERYONE or written_by[1] == identity(response))
-    return is_own_object and _had_effect(sent, partial, response)
-
-
-@contextlib.contextmanager
-def _caching_unnamed(watched: WatchedResource, exchange: Exchange) -> Iterator[None]:
-    """Cache an object whose name the server generates, so that its watch events can't be held back."""
-    begun = asyncio.get_running_loop().time()
-    yield
-    assert exchange.response is not None
-    meta = metadata(exchange.response)
-    name, namespace = meta.get("name"), meta.get("namespace")
-    if name and not watched.bodies(name, namespace) and not watched.partial_bodies(name, namespace):
-        watched.begin_write(name, namespace)
-        watched.end_write(name, namespace, exchange.response, written_by=exchange.written_by, created=True)
-        watched.track([exchange.response], begun)

@@ -1,15 +1,14 @@
 """Check that the reference is complete, and agrees with the code."""
 
-import inspect
 import re
 import runpy
 
 import click
 
+import opkit
 from opkit._cli import main
 from opkit._registry.declarations.arguments import ARGUMENTS
 from opkit._registry.declarations.signature import HandlerRole
-from opkit._runtime.handlers.run import Run
 from tests.support import ROOT
 
 FOLDER = ROOT / "docs" / "reference"
@@ -41,10 +40,15 @@ def test_opkit_run_reads_the_documented_variables(monkeypatch):
         assert option.resolve_envvar_value(context) == flag
 
 
-def test_declared_handler_arguments_match_those_a_run_provides():
-    given = set(inspect.signature(Run).parameters) - {"raw", "controller", "tools", "number", "has_default_timeout"}
-    given |= {"errors"} & set(Run.__annotations__)  # set only if there are errors
-    given |= set(Run.makers) - {"call", "calls"}
-    given.remove("collector_wait")  # for `cluster`, not for handlers
-    assert given == HandlerRole.DELETE.known | HandlerRole.INVALID.known
+def test_declared_handler_arguments_match_those_a_run_provides(event_injector):
+    registry, given = opkit.Registry(), set()
+
+    @opkit.reconcile("webapps.v1.example.com", registry=registry)
+    def reconcile(**arguments):
+        given.update(arguments)
+
+    op = event_injector(registry)
+    op.add("webapps", "shop")
+    op.drain()
+    assert given | {"errors", "reason"} == HandlerRole.DELETE.known | HandlerRole.INVALID.known
     assert set(ARGUMENTS) == {name for role in HandlerRole for name in role.known}

@@ -4,9 +4,11 @@ import base64
 import contextlib
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import Any
 
-from opkit._core.api.body import Body, Raw, metadata, reference
+import msgspec
+
+from opkit._core.api.body import Body, Raw, reference
 from opkit._core.api.children import CreateOnly, Recreated, Retained
 from opkit._core.api.marks import (
     PARTS,
@@ -49,7 +51,7 @@ ChildKey = tuple[tuple[str, str], str | None, str]
 
 
 def key_of(resource: Resource, raw: Raw) -> ChildKey:
-    meta = metadata(raw)
+    meta = raw["metadata"]
     return resource.kind_key, meta.get("namespace") if resource.namespaced else None, meta["name"]
 
 
@@ -216,7 +218,7 @@ def encode_string_data(secret: Raw) -> None:
 
 def owner_reference(owner: Raw) -> Raw:
     """Return a reference to a controlling owner. Raises `ValueError` for an object that is not stored."""
-    owning = metadata(owner)
+    owning = owner.get("metadata") or {}
     added = {
         "apiVersion": owner.get("apiVersion"),
         "kind": owner.get("kind"),
@@ -255,7 +257,7 @@ def _other_owners(child: Raw, added: Raw) -> list[Raw]:
     return [item for item in listed if item is not controller and item.get("uid") != added["uid"]]
 
 
-class Listed(NamedTuple):
+class Listed(msgspec.Struct, frozen=True):
     manifest: Raw
     is_create_only: bool
     is_retained: bool

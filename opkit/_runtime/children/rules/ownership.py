@@ -1,7 +1,8 @@
 """Turn a decision about a child into the owner reference, labels and annotations that record it. No I/O."""
 
-import dataclasses
 from typing import NamedTuple
+
+import msgspec
 
 from opkit._core.api.body import Raw, identity, metadata
 from opkit._core.api.marks import (
@@ -53,8 +54,7 @@ class Author(NamedTuple):
     installation: str | None = None
 
 
-@dataclasses.dataclass(eq=False, slots=True)
-class Ownership:
+class Ownership(msgspec.Struct, eq=False):
     """Describe for which owner, and with which options, a child is written."""
 
     owner: Raw

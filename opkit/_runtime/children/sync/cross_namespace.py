@@ -86,7 +86,7 @@ class CrossNamespaceChildren:
 
     @property
     def _is_possible(self) -> bool:
-        return self._secondaries.crosses_namespaces(self._call.handler) and self._call.resource.namespaced
+        return self._secondaries.reach_of(self._call.handler).crosses_namespaces and self._call.resource.namespaced
 
     @property
     def lifetime(self) -> Lifetime:
@@ -317,7 +317,11 @@ class CrossNamespaceChildren:
                     self._warn_of_skip(resource, namespace)
                     is_complete = False
                 else:
-                    dynamic = self._secondaries.owning_any(self._call.handler) if isinstance(listed, Forbidden) else ()
+                    dynamic = (
+                        self._secondaries.reach_of(self._call.handler).owning_any
+                        if isinstance(listed, Forbidden)
+                        else ()
+                    )
                     if keys := [one.record_key for one in dynamic if one.covers(resource)]:
                         listed.message += (
                             f"; or, if there is no such child, remove the kind from the annotation {keys[0]}"
@@ -328,7 +332,7 @@ class CrossNamespaceChildren:
     async def _owned_resources(self) -> list[Resource]:
         """Return the resources in `owns` and in the record of kinds, except those whose CRD is not installed."""
         resources: list[Resource] = []
-        named = [owned.resource for owned in self._secondaries.owned(self._call.handler) if owned != ANCHORS]
+        named = [owned.resource for owned in self._secondaries.reach_of(self._call.handler).owned if owned != ANCHORS]
         for selector in dict.fromkeys([*named, *self._dynamic_kinds()]):
             try:
                 resource = await self._writer.server.resolve(selector)
@@ -345,14 +349,14 @@ class CrossNamespaceChildren:
 
     def _dynamic_kinds(self) -> Iterator[ResourceSelector]:
         """Yield the recorded kinds, and those whose caches show a child. Raises `ValueError` for too long a record."""
-        for dynamic in self._secondaries.owning_any(self._call.handler):
+        for dynamic in self._secondaries.reach_of(self._call.handler).owning_any:
             for body in (self._owner, dynamic.newest(self._owner)):
                 yield from recorded_kinds(body, dynamic.record_key)
             yield from dynamic.kinds_with_children(identity(self._owner))
 
     async def warn_without_record(self) -> None:
         """Warn if the anchor shows that the owner has had cross-namespace children, but their kinds are unknown."""
-        if not ((dynamic := self._secondaries.owning_any(self._call.handler)) and self._is_possible):
+        if not ((dynamic := self._secondaries.reach_of(self._call.handler).owning_any) and self._is_possible):
             return
         key = dynamic[0].record_key
         owner = dynamic[0].newest(self._owner)

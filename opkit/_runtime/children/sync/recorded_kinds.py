@@ -60,10 +60,10 @@ class KindRecord:
 
     async def watch(self, resources: Iterable[Resource]) -> None:
         """Start the watches of these kinds, and wait briefly for their lists."""
-        crosses_namespaces = self._call.controller.secondaries.crosses_namespaces(self._call.handler)
+        crosses_namespaces = self._call.controller.secondaries.reach_of(self._call.handler).crosses_namespaces
         namespace = None if crosses_namespaces else metadata(self._owner).get("namespace")
         watches = [self._dynamic.watch_of(kind_of(one)) for one in resources]
-        await self._dynamic.waits.wait(Need(watch, namespace) for watch in watches)
+        await self._dynamic.waits.wait([Need(watch, namespace) for watch in watches])
 
     def note_missing(self, manifest: Raw) -> None:
         """Have the owner reconciled once the API server serves the kind of a manifest."""

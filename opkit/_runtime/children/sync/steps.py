@@ -6,10 +6,13 @@ See rules 13.13 to 13.19 in the specification.
 
 import asyncio
 import contextlib
-import dataclasses
 import functools
-from collections.abc import Collection, Iterable, Sequence
+import itertools
+from collections.abc import Awaitable, Collection, Iterable, Sequence
 from typing import Any
+
+import msgspec
+from msgspec.structs import replace
 
 from opkit._core.api.body import Body, Raw, identity, reference
 from opkit._core.api.children import DATA_KINDS, group_label_value
@@ -59,10 +62,6 @@ lazy from opkit._runtime.children.sync.replacement import Replacement
 lazy from opkit._runtime.children.sync.replacement_rules import rejects_content, with_digest
 lazy from opkit._runtime.children.sync.retention import Retention
 
-# A dataclass evaluates its annotations, so aliases keep these imports lazy.
-type _KindRecord = KindRecord
-type _Retention = Retention
-
 logger = get_logger("opkit.objects")
 
 # Attempts to mark a child that keeps changing.
@@ -72,20 +71,18 @@ _TRIES = 4
 _AFTER_CANCELLATION = 2.0
 
 
-@dataclasses.dataclass(eq=False, slots=True)
-class Synced:
+class Synced(msgspec.Struct, eq=False):
     """Collect the groups and the children that one handler call has passed to `cluster.sync`."""
 
-    groups: set[str] = dataclasses.field(default_factory=set)
-    children: dict[ChildKey, ChildOptions] = dataclasses.field(default_factory=dict)
-    retention: _Retention | None = None
+    groups: set[str] = set()
+    children: dict[ChildKey, ChildOptions] = {}
+    retention: Retention | None = None
     """Set by the first retained child."""
-    kinds: _KindRecord | None = None
+    kinds: KindRecord | None = None
     """The owner's record of kinds, with `owns="*"`."""
 
 
-@dataclasses.dataclass(eq=False, slots=True)
-class _Child:
+class _Child(msgspec.Struct, eq=False):
     resource: Resource
     manifest: Raw
     """The manifest with the marks of a new child."""
@@ -102,19 +99,19 @@ class _Child:
 
 class ChildSync:
     def __init__(self, call: ObjectCall, synced: Synced) -> None:
-        secondaries = call.controller.secondaries
+        reach = call.controller.secondaries.reach_of(call.handler)
         call.resource = call.controller.resource.current  # the version may have changed while the handler waited
         self._call = call
         self._state = call.state
         self._synced = synced
-        if synced.kinds is None and (dynamic := secondaries.owning_any(call.handler)):
-            synced.kinds = KindRecord(call, dynamic[0])
+        if synced.kinds is None and reach.owning_any:
+            synced.kinds = KindRecord(call, reach.owning_any[0])
         self._kinds = synced.kinds
         self._manifests: list[Listed] = []
         self._reference = owner_reference(call.raw)
         self._earlier_crds = Definitions()
         self._ownerships: dict[tuple[bool, ...], Ownership] = {}
-        self._crosses_namespaces = secondaries.crosses_namespaces(call.handler)
+        self._crosses_namespaces = reach.crosses_namespaces
         self._failures = Failures() if self._crosses_namespaces else None
         """The errors that are raised only after the other namespaces are written."""
         self._has_waited = self._crosses_namespaces
@@ -142,7 +139,7 @@ class ChildSync:
             for listed in self._manifests:
                 check_selectors(listed.manifest, "sync")
             if self._kinds is not None:
-                await self._kinds.watch_all(listed.manifest for listed in self._manifests)
+                await self._kinds.watch_all([listed.manifest for listed in self._manifests])
             for listed in self._manifests:
                 if listed.manifest.get("kind") == CRD_KIND:
                     self._earlier_crds.add(listed.manifest)
@@ -167,7 +164,7 @@ class ChildSync:
         if has_failed_write := failures is not None and bool(failures.errors):
             await self._detach_retained(bodies, label, adopt)
         if may_prune:
-            await self._prune(label, children)
+            await self._prune(label, stored)
         try:
             if failures is not None:
                 failures.check()
@@ -177,11 +174,12 @@ class ChildSync:
             raise
         return [pack(part, stored) for part in layout]
 
-    async def _prune(self, label: str, children: Sequence[_Child]) -> None:
-        secondaries = self._call.controller.secondaries
-        are_cached = bool(children) and not self._has_waited
-        if not are_cached or self._state.relabeled or secondaries.count_children(self._call.raw) != len(children):
-            await Pruner(self._call, label, self._synced.children).prune(self._failures)
+    async def _prune(self, label: str, stored: Sequence[Body]) -> None:
+        call = self._call
+        # The children of other controllers and namespaces need the full search.
+        is_simple = call.is_reconciling and not self._crosses_namespaces and not self._state.relabeled
+        if not (is_simple and call.controller.secondaries.has_only(call.raw, set(map(identity, stored)))):
+            await Pruner(call, label, self._synced.children).prune(self._failures)
         elif self._state.postponed:  # only consecutive postponements count
             self._state.postponed.pop((self._reference["uid"], label), None)
 
@@ -199,8 +197,6 @@ class ChildSync:
             del manifest["metadata"]["namespace"]
         ownership = self._ownership(listed, manifest, resource, label, adopt)
         if (comparison := comparer.compare_unmarked(self._call, resource, manifest, ownership)) is None:
-            return None
-        if has_keep_policy(manifest) or has_keep_policy(comparison.child):
             return None
         child = _Child(resource, {**manifest, "metadata": comparison.manifest["metadata"]}, ownership, None, comparison)
         if comparison.cache.has_selector:
@@ -233,9 +229,9 @@ class ChildSync:
         resource = await self._resource_of(manifest)
         namespace = self._call.place(resource, meta)
         owner = self._call.raw
-        listed = listed._replace(is_retained=listed.is_retained or KEEP_ANNOTATION in (meta.get("annotations") or ()))
+        listed = replace(listed, is_retained=listed.is_retained or KEEP_ANNOTATION in (meta.get("annotations") or ()))
         if has_policy := await self._has_retaining_policy(listed, resource, manifest):
-            listed = listed._replace(is_retained=True)
+            listed = replace(listed, is_retained=True)
         elif has_keep_policy(manifest) and not listed.propagation:  # there, it must still prevent a replacement
             # A stored copy would retain the child once the owner has lost the annotation.
             del meta["annotations"][HELM_POLICY_ANNOTATION]
@@ -283,7 +279,7 @@ class ChildSync:
         """Retain the Namespace and the CRD of each child that its resource policy retains."""
         for index, (listed, child) in enumerate(zip(self._manifests, children, strict=True)):
             if key_of(child.resource, child.manifest) in keys:
-                children[index] = await self._prepare(listed._replace(is_retained=True), label, adopt)
+                children[index] = await self._prepare(replace(listed, is_retained=True), label, adopt)
 
     def _ownership(self, listed: Listed, placed: Raw, resource: Resource, label: str, adopt: bool | None) -> Ownership:
         """Return how a manifest is owned, once it has its namespace. Most children of a call share the result."""
@@ -303,7 +299,7 @@ class ChildSync:
     def _follow_marks(self, child: _Child, stored: Raw) -> None:
         """Note the marks of a stored child, and name another author in its manifest if that one must stay."""
         child.known_marks = child.ownership.marks_of(stored, self._state.author.operator)
-        child.ownership = dataclasses.replace(child.ownership, author=self._state.author_for(stored, child.known_marks))
+        child.ownership = replace(child.ownership, author=self._state.author_for(stored, child.known_marks))
         child.manifest = child.ownership.prepared(child.manifest, stored)
 
     async def _resource_of(self, manifest: Raw) -> Resource:
@@ -332,7 +328,7 @@ class ChildSync:
         resource, unmatched = child.resource, None
         if self._kinds is not None and self._kinds.covers(resource):
             return
-        for one in self._call.controller.secondaries.owned(self._call.handler):
+        for one in self._call.controller.secondaries.reach_of(self._call.handler).owned:
             if one.resource.matches_kind(resource):
                 # An existing create-only child keeps its own labels, so those of the manifest prove nothing.
                 if child.ownership.options.is_create_only or one.watch.selects_labels(child.manifest):
@@ -420,22 +416,26 @@ class ChildSync:
         self._reserve(group, children)
         if self._kinds is not None:
             ready = [one for one in children if not (self._is_blocked(one) or self._earlier_crds.of(one.manifest))]
-            self._has_waited |= await self._kinds.add(child.resource for child in ready)
+            self._has_waited |= await self._kinds.add([child.resource for child in ready])
             outside = [child for child in outside if not self._is_blocked(child)]  # an anchor implies a record
         if outside:
             await self._prepare_owner(outside)
-        stored = []
-        for child in children:
-            if self._failures is not None and self._is_blocked(child):
+        stored: list[Body] = []
+        # Both are lazy, because a write may fail, or outdate the comparisons of the later children.
+        unblocked = children if self._failures is None else itertools.filterfalse(self._is_blocked, children)
+        for is_unchanged, consecutive in itertools.groupby(unblocked, self._is_unchanged):
+            if is_unchanged:
+                stored += self._skip([child.comparison for child in consecutive if child.comparison])
                 continue
-            try:
-                stored.append(self._skip_if_unchanged(child) or await self._write(child))
-            except ApiError as error:
-                self._fail(child, error)
-                continue
-            replaced = child.known_marks and child.known_marks.provenance
-            if self._state.has_default_name or (replaced and replaced.operator != self._state.author.operator):
-                self._state.note_synced(self._call.raw, stored[-1])
+            for child in consecutive:
+                try:
+                    stored.append(await self._write(child))
+                except ApiError as error:
+                    self._fail(child, error)
+                    continue
+                replaced = child.known_marks and child.known_marks.provenance
+                if self._state.has_default_name or (replaced and replaced.operator != self._state.author.operator):
+                    self._state.note_synced(self._call.raw, stored[-1])
         return stored
 
     def _fail(self, child: _Child, error: ApiError) -> None:
@@ -459,34 +459,45 @@ class ChildSync:
         ):
             await lifetime.delete_anchor_of(uid)
 
-    def _skip_if_unchanged(self, child: _Child) -> Body | None:
+    def _is_unchanged(self, child: _Child) -> bool:
         if child.comparison and self._has_waited and not comparer.is_current(self._call, child.comparison):
             child.comparison = None
-        return writes.skip(self._call, child.comparison) if child.comparison and child.comparison.is_no_op else None
+        return child.comparison is not None and child.comparison.is_no_op
 
-    async def _write(self, child: _Child) -> Body:
+    def _skip(self, comparisons: Sequence[Comparison]) -> list[Body]:
+        stored = writes.skip(self._call, comparisons)
+        for child in stored if self._state.has_default_name else ():
+            self._state.note_synced(self._call.raw, child)
+        return stored
+
+    def _write(self, child: _Child) -> Awaitable[Body]:
         self._has_waited = True
-        is_outside = child.ownership.options.is_cross_namespace
-        with CrossNamespaceChildren(self._call).track_write() if is_outside else contextlib.nullcontext():
-            if self._earlier_crds and self._earlier_crds.of(child.manifest) is not None:
-                child.resource = await self._call.resolve_kind(child.manifest)
-                if self._kinds is not None:
-                    await self._kinds.watch([child.resource])
-                    self._kinds.check(child.resource, child.manifest)
-                    await self._kinds.add([child.resource])
-            if child.ownership.options.is_create_only:
-                return await self._create_once(child)
-            if listed := child.listed_finalizers:
-                await remove_applied_finalizers(self._call, child.resource, child.manifest, listed, self._call.manager)
-            try:
-                return await writes.apply(
-                    self._call, child.resource, child.manifest, child.ownership, force=True, compared=child.comparison
-                )
-            except ApiError as error:
-                if not rejects_content(error):
-                    raise
-                rejection = error
-            return await self._recreate(child, rejection)
+        return self._write_outside(child) if child.ownership.options.is_cross_namespace else self._store(child)
+
+    async def _write_outside(self, child: _Child) -> Body:
+        with CrossNamespaceChildren(self._call).track_write():
+            return await self._store(child)
+
+    async def _store(self, child: _Child) -> Body:
+        if self._earlier_crds and self._earlier_crds.of(child.manifest) is not None:
+            child.resource = await self._call.resolve_kind(child.manifest)
+            if self._kinds is not None:
+                await self._kinds.watch([child.resource])
+                self._kinds.check(child.resource, child.manifest)
+                await self._kinds.add([child.resource])
+        if child.ownership.options.is_create_only:
+            return await self._create_once(child)
+        if listed := child.listed_finalizers:
+            await remove_applied_finalizers(self._call, child.resource, child.manifest, listed, self._call.manager)
+        try:
+            return await writes.apply(
+                self._call, child.resource, child.manifest, child.ownership, force=True, compared=child.comparison
+            )
+        except ApiError as error:
+            if not rejects_content(error):
+                raise
+            rejection = error
+        return await self._recreate(child, rejection)
 
     async def _recreate(self, child: _Child, rejection: ApiError) -> Body:
         """Replace a child whose update was rejected, or raise that error with the reason why it stays."""

@@ -282,6 +282,34 @@ def test_a_changed_child_is_compared_once(registry, event_injector, mocker, verb
     assert compare.call_count == 1
 
 
+def test_a_child_is_not_compared_again_after_a_change_of_its_status(syncing, mocker):
+    op = syncing(lambda name: [deployment(name)], ["a"])
+    compare = mocker.spy(apply_comparison.KindModel, "is_no_op")
+    calls = len(op.calls())
+    op.modify_status(("deployments", "a"), {"replicas": 1})
+    op.drain()
+    assert len(op.calls()) == calls + 1
+    assert not compare.called and len(op.writes()) == 1
+
+
+@pytest.mark.parametrize("wanted", [1, True, 1.5])
+@pytest.mark.parametrize("changed", ["manifest", "child"])
+def test_a_verdict_ends_with_a_change_of_either_side(syncing, changed, wanted):
+    spec = {"value": wanted if changed == "child" else "1"}
+    op = syncing(lambda name: [manifest("Gadget", name, spec=spec)], ["a"])
+    if changed == "manifest":
+        spec["value"] = wanted
+        op.trigger(("apps", "a"))
+    else:
+        # As admission can, change the value but not who owns it.
+        child = manifest("Gadget", "a")
+        stored = op.store.get(op.store.endpoint_of(child), "a", "default").body()
+        op.modify(("gadgets", "a"), {"spec": {"value": "1"}})
+        op.modify(("gadgets", "a"), {"metadata": {"managedFields": stored["metadata"]["managedFields"]}})
+        op.drain()
+    assert repr(op.get("gadgets", "a").spec["value"]) == repr(wanted)
+
+
 def test_the_memory_of_shapes_is_bounded(syncing, monkeypatch, mocker):
     monkeypatch.setattr(apply_comparison, "_SHAPES_SIZE", 3000)
     monkeypatch.setattr(apply_comparison, "_NORMAL_FORMS", 3)

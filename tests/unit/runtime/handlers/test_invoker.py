@@ -11,7 +11,7 @@ import opkit
 from opkit import Settings, Stopping
 from opkit._registry.plan.parts import Handler
 from opkit._runtime.handlers.invoker import Invoker
-from opkit._runtime.handlers.run import Run, Source
+from opkit._runtime.handlers.run import RUN_MAKERS, Run, Source
 from opkit._runtime.threads import Pool
 
 
@@ -361,9 +361,8 @@ def test_third_party_client_requires_a_real_api_server():
 
 
 def test_unknown_run_attribute_raises_attribute_error():
-    run = Run(
-        raw={}, resource=None, controller="c", settings=None, number=1, attempt=3, trigger=frozenset(), tools=None
-    )
+    unused = dict.fromkeys(["resource", "controller", "settings", "number", "trigger", "period"])
+    run = Run(raw={}, attempt=3, makers=RUN_MAKERS, **unused)
     assert run.retry == 2 and not hasattr(run, "nonsense")
 
 
