@@ -1,0 +1,21 @@
+"""Do what `opkit_steady` does, in a synchronous handler."""
+
+import os
+from typing import Any
+
+import opkit
+from benchmarks.peers.children import children_of
+from benchmarks.peers.observing import observe
+
+
+@opkit.startup()
+def configure(settings: opkit.Settings) -> None:
+    settings.name = "opkit"
+    settings.parallel.limit = int(os.environ["BENCHMARK_PARALLEL"])
+
+
+@opkit.reconcile("example.com", "v1", "widgets", owns=["configmaps", "services", "deployments.apps"])
+def reconcile(name: Any, meta: Any, spec: Any, patch: opkit.Patch, cluster: opkit.BlockingCluster) -> None:
+    cluster.sync(children_of(name, spec))
+    patch.status["observedGeneration"] = meta["generation"]
+    observe(name)
