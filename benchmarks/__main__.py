@@ -27,7 +27,7 @@ from benchmarks.table import render
 # Benchmarks that need no shared server.
 _SERVERLESS = frozenset(
     {"queue", "sync", "memory", "ownership", "shared", "typed", "page", "first", "steady", "steady-scale"}
-    | {"faults", "schema", "samples", "growth"}
+    | {"faults", "schema", "samples", "growth", "calls", "variants"}
 )
 
 _PEERS = (*PEERS, *OPERATORS[1:], CREATE_OR_UPDATE)
@@ -52,7 +52,7 @@ _LIBRARIES = ("opkit", "kopf", "aiohttp", "uvloop")
     "--baseline",
     "revision",
     metavar="REV",
-    help="Add opkit at this git revision as a peer in work, steady, steady-scale and samples.",
+    help="Add opkit at this git revision as a peer in work, steady, steady-scale, calls, variants and samples.",
 )
 @click.option(
     "--json", "file", type=click.Path(dir_okay=False, path_type=Path), help="Also write the results to this file."

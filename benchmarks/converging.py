@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any
 
@@ -66,6 +67,12 @@ async def settled(process: Process, objects: int) -> list[float]:
         await process.until(process.at_rest(IDLE))
     finally:
         duplicates.cancel()
+    return times
+
+
+async def changed(process: Process, server: Server, write: Callable[[int], Awaitable[None]]) -> list[float]:
+    """Change each object once, wait until the operator has `settled`, and return the times of all runs."""
+    _, times = await asyncio.gather(server.change_each(write), settled(process, server.count))
     return times
 
 

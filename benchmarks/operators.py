@@ -79,7 +79,12 @@ async def made(peer: str, folder: Path, row: str = "work") -> Command:
         return (*await _go(folder), f"{row}-create-or-update")
     if peer == "JOSDK":
         return (*await _java(folder), row)
-    return (sys.executable, "-m", peer, "run", "-q", str(_PEERS / f"{peer}_{row}.py"), "-n")
+    return python_command(peer, row)
+
+
+def python_command(framework: str, operator: str) -> Command:
+    """Return the command of an operator for `opkit` or `kopf`."""
+    return (sys.executable, "-m", framework, "run", "-q", str(_PEERS / f"{framework}_{operator}.py"), "-n")
 
 
 async def commands_of(peers: Iterable[str], folder: Path, row: Row) -> dict[str, Command]:

@@ -4,6 +4,7 @@ import asyncio
 import atexit
 import contextlib
 import functools
+import importlib.util
 import json
 import os
 import shlex
@@ -35,7 +36,7 @@ _COMMANDS = {
 
 PEERS = tuple(_COMMANDS)
 
-# The modules that opkit's commands import, including the lazy ones.
+# These import the libraries that opkit's commands need.
 _IMPORTED = "opkit._cli.run, opkit._cli.check, opkit._client.remote, opkit._client.injected.clients"
 
 
@@ -48,8 +49,10 @@ def _byte_code() -> str:
     """
     folder = tempfile.mkdtemp(prefix="opkit-benchmarks-")
     atexit.register(shutil.rmtree, folder, ignore_errors=True)
-    for modules in (_IMPORTED, "kopf.cli"):
-        subprocess.run([sys.executable, "-c", f"import {modules}"], check=True, cwd=ROOT, env=_environment(folder))
+    optional = ["uvloop"] if importlib.util.find_spec("uvloop") else []
+    imports = [("-c", f"import {modules}") for modules in (_IMPORTED, "kopf.cli", *optional)]
+    for arguments in (*imports, ("-m", "compileall", "-q", str(ROOT / "opkit"), str(_PEERS))):
+        subprocess.run([sys.executable, *arguments], check=True, cwd=ROOT, env=_environment(folder))
     return folder
 
 
@@ -102,14 +105,17 @@ class Process:
             waiting.cancel()
             ended.cancel()
 
+    def send_signal(self, number: int) -> None:
+        self._process.send_signal(number)
+
     @contextlib.contextmanager
     def stopped(self) -> Iterator[None]:
         """Suspend the process for the duration of the block."""
-        self._process.send_signal(signal.SIGSTOP)
+        self.send_signal(signal.SIGSTOP)
         try:
             yield
         finally:
-            self._process.send_signal(signal.SIGCONT)
+            self.send_signal(signal.SIGCONT)
 
     def cpu(self) -> float:
         """Return the CPU seconds of the process and its descendants."""

@@ -69,6 +69,7 @@ class Server:
         """The number of requests that this client has sent, except watches and requests for metrics."""
         self._extra: set[str] = set()
         self._touched = 0
+        self._passes = 0
 
     def _path_of(self, plural: str) -> str:
         return f"{_APIS.get(plural, '/api/v1')}/namespaces/{self.namespace}/{plural}"
@@ -191,6 +192,16 @@ class Server:
     async def change(self, numbers: Iterable[int], write: Callable[[int], Awaitable[None]]) -> None:
         """Write the changes as fast as the server accepts them."""
         await _all(list(numbers), write)
+
+    async def change_each(self, write: Callable[[int], Awaitable[None]]) -> None:
+        """Change each numbered object once, to a value that it has not had."""
+        self._passes += 1
+        await self.change(range(self._passes * self.count, (self._passes + 1) * self.count), write)
+
+    @property
+    def situations(self) -> dict[str, Callable[[int], Awaitable[None]]]:
+        """Return the writes that change a converged object, by the name of the situation."""
+        return {"status": self.roll_out, "spec": self.respecify}
 
 
 async def _all(items: list[Any], write: Callable[[Any], Awaitable[None]]) -> None:

@@ -10,6 +10,8 @@ from benchmarks.peers.observing import observe
 
 _DELAY = int(os.environ["BENCHMARK_DELAY_MS"]) / 1000
 
+opkit.use_defaults("0.4")  # so that a baseline of 0.6.0 does the same work
+
 
 @opkit.startup()
 def configure(settings: opkit.Settings) -> None:

@@ -7,6 +7,8 @@ import opkit
 from benchmarks.peers.children import children_of
 from benchmarks.peers.observing import observe
 
+opkit.use_defaults("0.4")  # so that a baseline of 0.6.0 does the same work
+
 
 @opkit.startup()
 def configure(settings: opkit.Settings) -> None:

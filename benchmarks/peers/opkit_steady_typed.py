@@ -27,6 +27,9 @@ class WidgetStatus(BaseModel):
     observedGeneration: int | None = None
 
 
+opkit.use_defaults("0.4")  # so that a baseline of 0.6.0 does the same work
+
+
 @opkit.startup()
 def configure(settings: opkit.Settings) -> None:
     settings.name = "opkit"

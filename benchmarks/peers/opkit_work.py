@@ -5,6 +5,8 @@ from typing import Any
 
 import opkit
 
+opkit.use_defaults("0.4")  # so that a baseline of 0.6.0 does the same work
+
 
 @opkit.startup()
 def configure(settings: opkit.Settings) -> None:

@@ -28,6 +28,8 @@ ROWS = {
     "hosted": _of("hosted"),
     "steady": _of("steady"),
     "steady-scale": _of("steady_scale"),
+    "calls": _of("calls"),
+    "variants": _of("variants"),
     "samples": _of("samples"),
     "growth": _of("growth"),
     "live-refused": _of("live", "measure_refused"),

@@ -9,21 +9,20 @@ Measure operators whose objects have converged, each with a ConfigMap, a Service
 Each of the first three lasts from process start or the first change until every object has had a run and the operator
 is idle. Wall time ends with the last run, including duplicates. Server CPU is that of kube-apiserver and etcd, and
 includes the benchmark's own changes; requests do not. `late` counts the runs that start between the response to the
-create request and the new object's run. Memory is the peak since the process started, so that of `spec` covers all
-three situations.
+create request and the new object's run, once for each peer. Memory is the peak since the process started, so that
+of `spec` covers all three situations.
 
 The benchmark starts its own server. Each peer has a namespace, and all converge before the first round, so that every
 measurement sees the same number of objects. The order of the peers rotates.
 """
 
-import asyncio
 import contextlib
 import dataclasses
 import tempfile
 import time
 from pathlib import Path
 
-from benchmarks.converging import NEEDS_SERVER, PARALLEL, check, converge, is_observed, operating, settled
+from benchmarks.converging import NEEDS_SERVER, PARALLEL, changed, check, converge, is_observed, operating, settled
 from benchmarks.measures import Goal, Row
 from benchmarks.operators import CREATE_OR_UPDATE, Command, commands_of
 from benchmarks.options import Options
@@ -49,9 +48,9 @@ def _goals(objects: int) -> tuple[Goal, ...]:
         Goal("late, runs ahead", 2 * PARALLEL),
         Goal("restart, wall", 0.3, "controller-runtime"),
         Goal("restart, total cpu", 0.3, "controller-runtime"),
-        Goal("restart, operator cpu", 1.5, CREATE_OR_UPDATE),
-        Goal("status, operator cpu", 1.3, CREATE_OR_UPDATE),
-        Goal("spec, operator cpu", 1.25, CREATE_OR_UPDATE),
+        Goal("restart, operator cpu", 1.1, CREATE_OR_UPDATE),
+        Goal("status, operator cpu", 0.9, CREATE_OR_UPDATE),
+        Goal("spec, operator cpu", 1.0, CREATE_OR_UPDATE),
         Goal("restart, memory", 1.0, CREATE_OR_UPDATE),
         Goal("spec, memory", 1.0, CREATE_OR_UPDATE),
     )
@@ -75,10 +74,11 @@ async def measure(options: Options) -> Row:
                 await converge(peer, commands[peer], server, objects)
             row.notes.append(f"set-up took {time.monotonic() - began:.0f} s")
             peers = list(commands)
-            for number in range(1, options.size(2, 3, options.rounds) + 1):
+            for peer in peers:
+                await _measure_late(row, peer, commands[peer], servers[peer])
+            for _ in range(options.size(2, 3, options.rounds)):
                 for peer in peers:
-                    await _measure_steady(options, row, peer, commands[peer], servers[peer], number)
-                    await _measure_late(row, peer, commands[peer], servers[peer])
+                    await _measure_steady(options, row, peer, commands[peer], servers[peer])
                 peers.append(peers.pop(0))
     return row
 
@@ -109,22 +109,20 @@ async def _start(server: Server, process: Process | None = None) -> _Start:
     return _Start(requests, writes, _server_cpu(server), process.cpu() if process else 0.0, time.monotonic())
 
 
-async def _measure_steady(options: Options, row: Row, peer: str, command: Command, server: Server, number: int) -> None:
+async def _measure_steady(options: Options, row: Row, peer: str, command: Command, server: Server) -> None:
     """Measure the first three situations of a round, with one process."""
     start = await _start(server)
     async with operating(peer, command, server, profile=options.profile_of(row.name, peer)) as process:
-        await _record(row, "restart", process, server, dataclasses.replace(start, time=process.started))
-        await check(peer, server)
-        changes = range(number * server.count, (number + 1) * server.count)
-        for situation, write in (("status", server.roll_out), ("spec", server.respecify)):
+        runs = await settled(process, server.count)
+        await _record(row, "restart", process, server, dataclasses.replace(start, time=process.started), runs)
+        for situation, write in server.situations.items():
             start = await _start(server, process)
-            await asyncio.gather(server.change(changes, write), _record(row, situation, process, server, start))
-            await check(peer, server)
+            await _record(row, situation, process, server, start, await changed(process, server, write))
+    await check(peer, server)
 
 
-async def _record(row: Row, situation: str, process: Process, server: Server, start: _Start) -> None:
-    """Wait for the end of a situation, and add its figures to the row."""
-    runs = await settled(process, server.count)
+async def _record(row: Row, situation: str, process: Process, server: Server, start: _Start, runs: list[float]) -> None:
+    """Add the figures of a situation that has just ended. `runs` are the times of its runs."""
     operator_cpu, server_cpu = process.cpu() - start.operator_cpu, _server_cpu(server) - start.server_cpu
     requests, writes = await _requests(server)
     for quantity, unit, value in (

@@ -22,7 +22,7 @@ from benchmarks.process import PeerFailed, running
 from benchmarks.server import Server
 
 _GOALS = (
-    Goal("changes, cpu", 1.15, "controller-runtime"),
+    Goal("changes, cpu", 1.1, "controller-runtime"),
     Goal("changes, cpu", 0.35, "kopf"),
     Goal("start, wall", 1.15, "controller-runtime"),
     Goal("changes, wall", 1.15, "controller-runtime"),
@@ -32,7 +32,7 @@ _GOALS = (
 _PARALLEL = 10
 
 # Seconds: kopf ends its workers five seconds after their last event.
-_REST = 7
+_KOPF_REST = 7
 
 
 async def measure(options: Options) -> Row:
@@ -40,7 +40,11 @@ async def measure(options: Options) -> Row:
     row = Row("work", f"{objects:,} objects, each with a ConfigMap and a status to write", _GOALS)
     with tempfile.TemporaryDirectory(prefix="opkit-benchmarks-") as folder:
         commands = await commands_of(options.chosen(*OPERATORS[1:]), Path(folder), row)
-        commands |= options.revisions(commands["opkit"])
+        revisions = options.revisions(commands["opkit"])
+        for peer, command in revisions.items():
+            # An unrecorded round compiles the libraries that are imported lazily.
+            await _measure_one(options, Row(row.name, "warm-up"), peer, command, 1)
+        commands |= revisions
         peers = list(commands)
         for _ in range(options.size(2, 3, options.rounds)):
             for peer in peers:
@@ -63,19 +67,19 @@ async def _measure_one(options: Options, row: Row, peer: str, command: Command, 
         ended = await process.until(finished(server.watch(), objects, generation=1))
         row.add(peer, "start, wall", "s", ended - process.started)
         row.add(peer, "start, cpu", "s", process.cpu())
-        await _check(server, peer, dict.fromkeys(range(objects), 0))
+        await check_config_maps(peer, server)
 
         # Start watching first, so that the initial list is not part of the measurement.
         last = asyncio.create_task(finished(server.watch(), objects, generation=2))
-        await asyncio.sleep(_REST)
+        if peer == "kopf":
+            await asyncio.sleep(_KOPF_REST)
         before, began = await process.at_rest(IDLE), time.monotonic()
-        changes = range(objects, 2 * objects)
-        await server.change(changes, server.respecify)
+        await server.change_each(server.respecify)
         ended = await process.until(last)
         row.add(peer, "changes, wall", "s", ended - began)
         row.add(peer, "changes, cpu", "s", process.cpu() - before)
         row.add(peer, "memory", "MB", process.memory())
-        await _check(server, peer, {number % objects: number for number in changes})
+        await check_config_maps(peer, server)
 
 
 async def finished(bodies: AsyncGenerator[dict[str, Any]], objects: int, generation: int) -> float:
@@ -90,9 +94,10 @@ async def finished(bodies: AsyncGenerator[dict[str, Any]], objects: int, generat
     raise RuntimeError("the watch has ended")
 
 
-async def _check(server: Server, peer: str, specs: dict[int, int]) -> None:
+async def check_config_maps(peer: str, server: Server) -> None:
     """Raise `PeerFailed` unless each object's ConfigMap matches its spec."""
     children = await server.objects("configmaps")
-    wrong = [number for number, n in specs.items() if children.get(f"w{number}", {}).get("data", {}).get("n") != str(n)]
+    wanted = {name: str(widget["spec"]["n"]) for name, widget in (await server.objects("widgets")).items()}
+    wrong = [name for name, n in wanted.items() if children.get(name, {}).get("data", {}).get("n") != n]
     if wrong:
         raise PeerFailed(f"{peer} left {len(wrong)} objects without the right ConfigMap")

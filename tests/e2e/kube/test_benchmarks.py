@@ -11,7 +11,10 @@ pytestmark = pytest.mark.full
 
 
 @pytest.mark.usefixtures("kube_assets")
-@pytest.mark.parametrize("name", ["steady", pytest.param("steady-scale", marks=pytest.mark.exhaustive)])
+@pytest.mark.parametrize(
+    "name",
+    ["steady", *(pytest.param(name, marks=pytest.mark.exhaustive) for name in ("steady-scale", "calls", "variants"))],
+)
 def test_each_goal_is_measured(name):
     row = asyncio.run(ROWS[name](Options(objects=3, rounds=1, peers=("opkit",))))
     assert [goal for goal, *_ in row.verdicts()] == [goal for goal in row.goals if goal.peer is None]

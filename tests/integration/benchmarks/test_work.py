@@ -66,7 +66,7 @@ def test_peer_that_exits_early_raises(tmp_path: Path) -> None:
 
 def test_python_operators_complete_both_phases(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("KUBEBUILDER_ASSETS", raising=False)
-    monkeypatch.setattr("benchmarks.rows.work._REST", 0)
+    monkeypatch.setattr("benchmarks.rows.work._KOPF_REST", 0)
 
     async def main() -> Any:
         async with serving() as server:
