@@ -245,7 +245,7 @@ class Connection:
                 )
                 code, self._may_need_proxy = str(response.status), False
                 if "Warning" in response.headers:
-                    self.warnings.log(response.header_values("Warning"))
+                    self.warnings.log(response.headers.getall("Warning"))
                 if response.status < 300:
                     return response
                 error = await _read_error(response)
@@ -281,14 +281,16 @@ class Connection:
 
     async def json(self, method: str, path: str, **options: Any) -> Raw:
         """Send a request and return the decoded response. Raises `ApiError`."""
-        response = await self.request(method, path, **options)
-        try:
-            found: Raw = decode(await response.read())
-            return found
-        except (OSError, ValueError) as error:
-            raise unreadable_response_error(error, f"{method} {path}") from error
-        finally:
-            response.close()
+        return await read_json(await self.request(method, path, **options), method, path)
+
+
+async def read_json(response: Response, method: str, path: str) -> Raw:
+    """Read and decode the response to a request. Raises `ApiError`."""
+    try:
+        found: Raw = decode(await response.read())
+    except (OSError, ValueError) as error:
+        raise unreadable_response_error(error, f"{method} {path}") from error
+    return found
 
 
 @functools.lru_cache(maxsize=256)
@@ -302,15 +304,14 @@ async def _read_error(response: Response) -> ApiError:
         body = await response.read()
     except OSError:
         body = b""  # the status code is enough
-    finally:
-        response.close()
     if response.status < 400:
         place = without_credentials(response.headers.get("location", "elsewhere"))
         return ApiError(f"the server redirects to {place}: use that address instead", status=response.status)
     return response_error(response.status, response.headers, body)
 
 
-def _headers(media_type: str | None, accept: str | None, user_agent: str | None) -> dict[str, str]:
+@functools.lru_cache(maxsize=32)
+def _headers(media_type: str | None, accept: str | None, user_agent: str | None) -> Mapping[str, str]:
     headers = {} if media_type is None else {"Content-Type": media_type}
     if accept:
         headers["Accept"] = accept

@@ -81,7 +81,7 @@ class _Response(contextlib.nullcontext[None]):
                     continue
                 lines = b"".join((*self._fragments, head)).split(b"\n")
                 self._fragments = [tail]
-                self.undecoded.extend(line for line in lines if line and not line.isspace())
+                self.undecoded.extend([line for line in lines if line and not line.isspace()])
                 yield b"\n".join((*self.undecoded, b""))
         except TimeoutError as error:
             raise Unreachable("the watch received no data within its inactivity timeout") from error
