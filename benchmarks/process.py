@@ -51,7 +51,7 @@ def _byte_code() -> str:
     atexit.register(shutil.rmtree, folder, ignore_errors=True)
     optional = ["uvloop"] if importlib.util.find_spec("uvloop") else []
     imports = [("-c", f"import {modules}") for modules in (_IMPORTED, "kopf.cli", *optional)]
-    for arguments in (*imports, ("-m", "compileall", "-q", str(ROOT / "opkit"), str(_PEERS))):
+    for arguments in (*imports, ("-m", "compileall", "-q", "opkit", "benchmarks")):
         subprocess.run([sys.executable, *arguments], check=True, cwd=ROOT, env=_environment(folder))
     return folder
 
