@@ -1179,7 +1179,8 @@ def test_apply_sends_the_field_manager_and_force(served):
             )
         return [one.query for one in server.requests(path, "PATCH")]
 
-    assert served(test) == [{"fieldManager": "me", "force": "false"}, {"fieldManager": "me", "force": "true"}]
+    common = {"fieldManager": "me", "fieldValidation": "Ignore"}
+    assert served(test) == [{**common, "force": "false"}, {**common, "force": "true"}]
 
 
 @pytest.mark.rule("1.16")
