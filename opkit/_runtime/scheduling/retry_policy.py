@@ -51,7 +51,10 @@ class RetryPolicy:
         if report.outcome is Outcome.THROTTLED:
             return _postponed(request, now + report.throttled_for)
         if counts_as_success(report):
-            return self._after_success(request, report, now, rng)
+            if report.result is not None and (delay := report.result.requeue_after) is not None:
+                return _request(request, now + delay, Trigger.REQUEUE)
+            # After our finalizers are done, the watch reports the deletion.
+            return None if report.finalizing else self._resync(request, now, rng)
         if report.subject is not None:
             # Tie the failure to the generation that ran, so that a new generation resets the backoff.
             request.generation = metadata(report.subject.body).get("generation")
@@ -105,14 +108,6 @@ class RetryPolicy:
         is_early = request.retry_due is not None and request.retry_due > now
         # After an early run, the scheduled retry still takes place, unless the handler requests its own delay.
         return self.retry.exhausted(request.attempt) and not (is_early and _requested_delay(report, None) is None)
-
-    def _after_success(self, request: Request, report: Report, now: float, rng: random.Random) -> Request | None:
-        after = report.result.requeue_after if report.result is not None else None
-        if after is not None:
-            return _request(request, now + after, Trigger.REQUEUE)
-        if report.finalizing:
-            return None  # our finalizers are done, and the watch reports the deletion
-        return self._resync(request, now, rng)
 
     def _after_failure(self, request: Request, report: Report, now: float, rng: random.Random) -> Request | None:
         failures = request.attempt

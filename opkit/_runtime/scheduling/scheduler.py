@@ -93,8 +93,8 @@ class Scheduler:
         if not follows_delete:
             if change.is_initial:
                 request.low_priority = self._listed.can_wait(change.uid, body)
-            elif change.written_by is not None:
-                request.low_priority = self._is_caused_by_low_run(change)
+            elif change.written_by in self._low_runs:
+                request.low_priority = not _is_deletion(change)
         return self._add(request, now)
 
     def schedule(
@@ -107,10 +107,12 @@ class Scheduler:
         Unless `low` sets the priority, a manual trigger is high, `ADDED` is treated like an initial list, and any other
         trigger continues the object's work at the same priority. A requeue after the run has ended is high.
         """
-        raw = self._selector.store.get(uid)
-        if raw is None or not self._selector.view.matches(raw) or not self._selection.is_ours(raw):
+        raw, view = self._selector.store.get(uid), self._selector.view
+        if raw is None or not (view.matches_all or view.matches(raw)):
             return False
-        generation, now = metadata(raw).get("generation"), self._now()
+        if self._selection.is_sharded and not self._selection.is_ours(raw):
+            return False
+        generation, now = raw["metadata"].get("generation"), self._now()
         request = Request(
             uid, now + after, frozenset({trigger}), generation=generation, body=raw, reset_backoff=reset_backoff
         )
@@ -133,7 +135,7 @@ class Scheduler:
 
         `change` is `None` if a change is only suspected.
         """
-        low = change is None or change.is_initial or self._is_caused_by_low_run(change)
+        low = change is None or change.is_initial or (change.written_by in self._low_runs and not _is_deletion(change))
         if self.schedule(uid, 0.0, Trigger.SECONDARY, low=low):
             self._kind.decision_log.note_source(uid, resource, namespace, name)
             if change is not None:
@@ -212,11 +214,6 @@ class Scheduler:
     def _runs_at_low_priority(self, uid: str) -> bool:
         return (request := self._coordinator.running_request(uid)) is not None and request.low_priority
 
-    def _is_caused_by_low_run(self, change: Change) -> bool:
-        # A deletion always has high priority.
-        is_deletion = change.type is ChangeType.DELETED or is_deleting(change.body)
-        return change.written_by in self._low_runs and not is_deletion
-
     def _add(self, request: Request, now: float) -> bool:
         request.requested = now
         added = self._coordinator.add(self._queue, request)
@@ -228,3 +225,8 @@ class Scheduler:
         if accepted and self._predicates.unreconciled and request.due <= now:
             self._predicates.seen(request.key)  # or it could be queued again as a dropped change
         return accepted
+
+
+def _is_deletion(change: Change) -> bool:
+    """Return whether a change is part of a deletion, which has high priority whichever run has caused it."""
+    return change.type is ChangeType.DELETED or is_deleting(change.body)
