@@ -9,7 +9,6 @@ import collections
 import marshal  # much faster than JSON, and safe because only this process reads the data
 import threading
 import weakref
-from collections.abc import Iterator
 
 import msgspec
 
@@ -36,6 +35,8 @@ _encode = msgspec.json.Encoder().encode
 
 _Decoded = tuple[int, bytes]
 """The estimated size of a decoded body, and its serialized form, which is empty if it has never been serialized."""
+
+_NOT_DECODED: _Decoded = (0, b"")
 
 
 def estimate_size(raw: Raw) -> int:
@@ -76,7 +77,8 @@ class Bodies:
 
     def __init__(self, budget: Budget) -> None:
         self.decoded_size = 0
-        self._kept: dict[str, Raw | bytes] = {}
+        self.kept: dict[str, Raw | bytes] = {}
+        """Each body, or its serialized form, for which a reader calls `get`. Only this class modifies it."""
         self._recent = collections.OrderedDict[str, _Decoded]()
         """The bodies that were stored or decoded last, oldest first."""
         self._older: dict[str, _Decoded] = {}
@@ -90,52 +92,42 @@ class Bodies:
 
     def get(self, uid: str) -> Raw | None:
         """Return a cached object's body, deserializing it if necessary and keeping it decoded for further use."""
-        kept = self._kept.get(uid)
+        kept = self.kept.get(uid)
         if not isinstance(kept, bytes):
             return kept
         loaded: tuple[Raw, int] = marshal.loads(kept)
         raw, size = loaded
         with self._budget.lock:
-            if self._kept.get(uid) is kept:
+            if self.kept.get(uid) is kept:
                 self._hold(uid, raw, (size, kept))
         return raw
 
-    def add(self, uid: str, raw: Raw) -> None:
+    def put(self, uid: str, raw: Raw) -> Raw | None:
+        """Store a body, and return the one that it replaces, if any."""
         with self._budget.lock:
-            self._release(uid)
+            before = self.kept.get(uid)
             self._hold(uid, raw, (estimate_size(raw), b""))
-
-    def replace(self, uid: str, raw: Raw) -> Raw:
-        """Store a newer body and return the previous one. Raises `KeyError`."""
-        before = self._kept[uid]
-        self.add(uid, raw)
-        return _decoded(before)
+        return _decoded(before) if isinstance(before, bytes) else before
 
     def pop(self, uid: str) -> Raw:
         """Remove a body and return it. Raises `KeyError`."""
         with self._budget.lock:
-            self._release(uid)
-            return _decoded(self._kept.pop(uid))
+            size, packed = self._recent.pop(uid, self._older.pop(uid, _NOT_DECODED))
+            self._charge(-size - len(packed))
+            kept = self.kept.pop(uid)
+        return _decoded(kept) if isinstance(kept, bytes) else kept
 
     def shrink(self, goal: float) -> None:
         """Serialize bodies until all caches together use at most `goal` bytes. The caller holds the budget's lock."""
         while self._budget.used > goal and (self._older or len(self._recent) > MIN_DECODED):
             self._serialize(*(self._older.popitem() if self._older else self._recent.popitem(last=False)))
 
-    def __iter__(self) -> Iterator[str]:
-        return iter(self._kept)
-
-    def __len__(self) -> int:
-        return len(self._kept)
-
-    def __contains__(self, uid: object) -> bool:
-        return uid in self._kept
-
     def _hold(self, uid: str, raw: Raw, held: _Decoded) -> None:
         size, packed = held
-        self._kept[uid] = raw
+        former_size, former_packed = self._recent.pop(uid, self._older.pop(uid, _NOT_DECODED))
+        self.kept[uid] = raw
         self._recent[uid] = held
-        self._charge(size + len(packed))
+        self._charge(size + len(packed) - former_size - len(former_packed))
         if len(self._recent) > _RECENT:
             previous, entry = self._recent.popitem(last=False)
             if self._budget.has_room_for(self):
@@ -149,12 +141,7 @@ class Bodies:
     def _serialize(self, uid: str, entry: _Decoded) -> None:
         size, packed = entry
         self._charge(-size - len(packed))
-        self._kept[uid] = packed or _packed(self._kept[uid], size)
-
-    def _release(self, uid: str) -> None:
-        if entry := self._recent.pop(uid, None) or self._older.pop(uid, None):
-            size, packed = entry
-            self._charge(-size - len(packed))
+        self.kept[uid] = packed or _packed(self.kept[uid], size)
 
     def _charge(self, size: int) -> None:
         self.decoded_size += size
@@ -168,6 +155,6 @@ def _packed(raw: Raw | bytes, size: int) -> Raw | bytes:
         return raw  # not plain JSON, or nested too deeply
 
 
-def _decoded(kept: Raw | bytes) -> Raw:
-    raw: Raw = marshal.loads(kept)[0] if isinstance(kept, bytes) else kept
+def _decoded(packed: bytes) -> Raw:
+    raw: Raw = marshal.loads(packed)[0]
     return raw

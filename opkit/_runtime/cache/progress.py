@@ -74,7 +74,7 @@ class WatchProgress:
 
     def is_watching(self, namespace: str | None) -> bool:
         """Return whether the cache of a namespace is complete, and its watch has not failed since it last connected."""
-        check = self.health_checks.get(self.scope_of(namespace))
+        check = self.health_checks.get(None if None in self.scopes else namespace)
         return check is not None and check()
 
     def set_scopes(self, scopes: frozenset[Scope]) -> None:
@@ -158,7 +158,7 @@ class Freshness:
             del self._required[name]
         return bool(self.taken_over) and identity(cached) in self.taken_over
 
-    def confirm(self, response: Raw) -> None:
+    def confirm(self, name: _Name, uid: str) -> None:
         """Record that the cache holds a response, which shows the object's current state."""
-        self._required.pop(name_of(response), None)
-        self.taken_over.discard(identity(response))
+        self._required.pop(name, None)
+        self.taken_over.discard(uid)

@@ -2,12 +2,12 @@
 
 from collections.abc import Callable, Sequence
 
-from opkit._core.api.body import Raw, identity
+from opkit._core.api.body import Raw, identity, name_of
 from opkit._core.api.resource import Resource, TrackedResource
 from opkit._core.api.watch import WatchOptions
 from opkit._runtime.cache.bodies import Budget
 from opkit._runtime.cache.informer import Informer
-from opkit._runtime.cache.progress import UNKNOWN
+from opkit._runtime.cache.progress import UNKNOWN, version_number
 from opkit._runtime.cache.store import Store, WrittenBy
 from opkit._runtime.observers.observer import Observer
 from opkit._runtime.resource.kind import KindState
@@ -66,9 +66,8 @@ class Caches:
         if response is None:
             self._kind.require(name, namespace, UNKNOWN)
         for informer in begun.pop():
-            informer.dispatch(
-                informer.store.end_write(name, namespace, response, written_by=written_by, created=created)
-            )
+            if changes := informer.store.end_write(name, namespace, response, written_by=written_by, created=created):
+                informer.dispatch(changes)
             # The next reconcile sees the response, possibly before its watch event arrives.
             for update in informer.indexes if response is not None else ():
                 update(identity(response or {}))
@@ -86,12 +85,16 @@ class Caches:
 
         `since` is the time when the handler's API call started.
         """
-        for informer in self.informers.values():
-            informer.track(found, since)
-            for raw in found if informer.store.keeps_applied_fields else ():
-                informer.store.note_read(raw)
-        for raw in found if self._kind.primary_stores else ():
-            self._kind.note_seen(raw)
+        for raw in found:
+            name, version = name_of(raw), version_number(raw)
+            for informer in self.informers.values():
+                if informer.dependents:
+                    informer.track(name, raw, since)
+                if version is not None and informer.store.keeps_applied_fields:
+                    informer.store.note_read(name, version)
+            if version is not None and self._kind.primary_stores:
+                # No later run may get an older state than this handler.
+                self._kind.require(name[1], name[0], version)
 
 
 class WatchedVersions:

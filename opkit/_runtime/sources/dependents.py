@@ -5,13 +5,13 @@ A change triggers the primary objects of both its old and its new body, as a `Re
 have their own filters, and no default filters (see rule 2.18 in the specification).
 """
 
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection
 
-from opkit._core.api.body import Raw, is_deleting, name_of
+from opkit._core.api.body import Raw
 from opkit._core.api.owner_references import reference_to
 from opkit._core.bounded_dict import BoundedDict
 from opkit._runtime.cache.predicates import PredicateChain
-from opkit._runtime.cache.store import EVENT_TYPES, Change, ChangeType, WrittenBy
+from opkit._runtime.cache.store import EVENT_TYPES, Change, ChangeType
 from opkit._runtime.observers.observer import FilteredEvent
 from opkit._runtime.scheduling.scheduler import Scheduler
 from opkit._runtime.sources.relations import Relation
@@ -31,7 +31,7 @@ class Dependents:
         *,
         scheduler: Scheduler,
         predicates: PredicateChain,
-        on_filtered: Callable[[FilteredEvent], None],
+        on_filtered: Callable[[FilteredEvent], None] | None,
         owner: str | None = None,
         crosses_namespaces: bool = False,
         is_local: Callable[[], bool] = lambda: False,
@@ -72,38 +72,38 @@ class Dependents:
             self._deliver(seen_as, concerned)
 
     def _deliver(self, change: Change, concerned: Collection[Key]) -> None:
-        name = name_of(change.body)
+        meta = change.body["metadata"]
+        name = (meta.get("namespace"), meta["name"])
         # Keep tracking the object for the primaries that this event does not reach, such as a newer owner.
         if (met := self._tracked.pop(name, None)) and (waiting := [key for key in met if key not in concerned]):
             self._tracked[name] = waiting
         if not concerned:
             return
-        result = self._predicates.evaluate(change)
-        # Skip the primary object whose own reconcile wrote this change, but not the others.
-        others = [key for key in concerned if not self._is_writer(key, change.written_by)]
-        by = result.by if not result.accepted else "write-echo" if not others else ""
-        if not by and self._is_kopf_update(change):
+        by = self._predicates.evaluate(change).by if self.has_filters or change.written_by is not None else ""
+        if not by and change.written_by is not None and change.written_by[0] == self._scheduler.full_name:
+            # Skip the primary object whose own reconcile wrote this change, but not the others.
+            writer, uid_of = change.written_by[1], self._scheduler.uid_of
+            concerned = [
+                key for key in concerned if writer != (key if isinstance(key, str) else uid_of(key[1], key[0]))
+            ]
+            by = "" if concerned else "write-echo"
+        if not by and self._kopf_state is not None and _is_kopf_update(self._kopf_state, change):
             by = "kopf-state"
-        if by:
+        if not by:
+            self._trigger(concerned, name, change)
+        elif self._on_filtered is not None:
             type_ = EVENT_TYPES[change.type]
             resource = self.relation.resource.current
             self._on_filtered(FilteredEvent(type_, by, self._scheduler.name, resource, change.uid, change.body))
-            return
-        self._trigger(others, name, change)
 
-    def _is_kopf_update(self, change: Change) -> bool:
-        if self._kopf_state is None or change.type is not ChangeType.UPDATED or change.old is None:
-            return False
-        return self._kopf_state.is_only_change(change.body, change.old)
-
-    def _trigger(self, primaries: Iterable[Key], source: Name, change: Change | None) -> None:
-        uids = (key if isinstance(key, str) else self._scheduler.uid_of(key[1], key[0]) for key in primaries)
+    def _trigger(self, primaries: Collection[Key], source: Name, change: Change | None) -> None:
+        uids = [key if isinstance(key, str) else self._scheduler.uid_of(key[1], key[0]) for key in primaries]
         for uid in dict.fromkeys(filter(None, uids)):
             if change is None or _may_follow_deletion(change, uid):
                 self._scheduler.note_lost_child(uid)
             self._scheduler.schedule_for_secondary(uid, self.relation.resource.current.kind, *source, change)
 
-    def track(self, raw: Raw, is_late: bool) -> None:
+    def track(self, name: Name, raw: Raw, is_late: bool) -> None:
         """
         Remember a secondary object that a handler has read or written, until the watch delivers it.
 
@@ -111,17 +111,16 @@ class Dependents:
         record reveals the deletion. `is_late` means that a list already ended during the handler's API call, so the
         primary objects are reconciled at once.
         """
-        namespace, name = name_of(raw)
-        cached = self._store.find(name, namespace, own_writes=False)
+        cached = self._store.find(name[1], name[0], own_writes=False)
         if cached is not None and self.relation.has_same_primaries(raw, cached):
             return
         # The deletion of a cached object reaches only the primaries in the index, which lags behind a change of owner.
-        indexed = set(self.relation.primaries_of_cached((namespace, name)))
+        indexed = set(self.relation.primaries_of_cached(name))
         keys = [key for key in self.relation.related(raw) if key not in indexed]
         if is_late:
-            self._trigger(keys, (namespace, name), None)
+            self._trigger(keys, name, None)
         elif keys:
-            self._tracked[namespace, name] = keys
+            self._tracked[name] = keys
 
     def end_list(self, namespace: str | None) -> None:
         """
@@ -139,17 +138,16 @@ class Dependents:
         self._predicates.forget(uid)
         self.relation.forget(uid)
 
-    def _is_writer(self, key: Key, written_by: WrittenBy | None) -> bool:
-        """Return whether the reconcile of the primary object `key` has written a change."""
-        if written_by is None or written_by[0] != self._scheduler.full_name:
-            return False
-        if isinstance(key, str):
-            return key == written_by[1]
-        return self._scheduler.uid_of(key[1], key[0]) == written_by[1]
+
+def _is_kopf_update(state: KopfState, change: Change) -> bool:
+    is_update = change.type is ChangeType.UPDATED
+    return is_update and change.old is not None and state.is_only_change(change.body, change.old)
 
 
 def _may_follow_deletion(change: Change, owner: str) -> bool:
     """Return whether an object was deleted or orphaned, as the garbage collector would do for the owner with a UID."""
-    is_going = change.type is ChangeType.DELETED or is_deleting(change.body)
-    was_child = reference_to(change.old or change.body, owner) is not None
-    return was_child and (is_going or reference_to(change.body, owner) is None)
+    new, old = change.body, change.old or change.body
+    if change.type is ChangeType.DELETED or new["metadata"].get("deletionTimestamp"):
+        return reference_to(old, owner) is not None
+    has_other_owners = new["metadata"].get("ownerReferences") != old["metadata"].get("ownerReferences")
+    return has_other_owners and reference_to(old, owner) is not None and reference_to(new, owner) is None

@@ -4,7 +4,7 @@ import abc
 from collections.abc import Collection, Hashable, Iterable, Set
 
 from opkit._core.api.body import Raw, identity, is_deleting, metadata, name_of, reference
-from opkit._core.api.marks import KEEP_ANNOTATION, annotation_of, is_kept, labeled_owner_of
+from opkit._core.api.marks import KEEP_ANNOTATION, is_kept, labeled_owner_of
 from opkit._core.api.resource import TrackedResource
 from opkit._logging import get_logger
 from opkit._runtime.cache.store import Change, ChangeType, Store
@@ -108,9 +108,9 @@ class PrimaryIndex(Relation):
             self._keys.pop(uid, None)
 
     def has_same_primaries(self, raw: Raw, cached: Raw) -> bool:
-        version = metadata(raw).get("resourceVersion")
-        is_same_version = version is not None and version == metadata(cached).get("resourceVersion")
-        return is_same_version and identity(raw) == identity(cached)
+        meta, other = raw["metadata"], cached["metadata"]
+        version = meta.get("resourceVersion")
+        return version is not None and version == other.get("resourceVersion") and meta.get("uid") == other.get("uid")
 
     def primaries_of_cached(self, name: Name) -> Collection[Key]:
         return self._keys.get(self.store.names().get(name, ""), ())
@@ -164,7 +164,9 @@ class Children(PrimaryIndex):
         if change.type is ChangeType.DELETED:  # a read by name may have returned it to any of these
             owner = owner_in_origin(change.body, self._owner.current)
             return [(seen_as, {*keys, owner} if owner else keys) for seen_as, keys in concerned]
-        if self._is_triggered_by_released or annotation_of(change.body, KEEP_ANNOTATION) in (None, RETAINED):
+        annotations = change.body["metadata"].get("annotations")
+        keep = annotations.get(KEEP_ANNOTATION) if isinstance(annotations, dict) else None
+        if self._is_triggered_by_released or keep in (None, RETAINED):
             return concerned
         return [(seen_as, [key for key in keys if isinstance(key, str)]) for seen_as, keys in concerned]
 
@@ -220,7 +222,7 @@ def owners(resource: TrackedResource, *, cross_namespace: bool = False) -> Relat
     def relate(raw: Raw) -> list[Key]:
         found: list[Key] = []
         primary = resource.current
-        for owner in metadata(raw).get("ownerReferences") or ():
+        for owner in (raw.get("metadata") or {}).get("ownerReferences") or ():
             if owner.get("kind") == primary.kind and (uid := owner.get("uid")):
                 version = owner.get("apiVersion")
                 if version == primary.api_version or str(version or "").rpartition("/")[0] == primary.group:

@@ -20,7 +20,7 @@ JSON = st.recursive(
 
 
 def is_packed(kept, uid):
-    return isinstance(kept._kept[uid], bytes)
+    return isinstance(kept.kept[uid], bytes)
 
 
 @pytest.fixture
@@ -36,19 +36,19 @@ def cache(monkeypatch, unchanged_bodies):
 def test_body_round_trips_unchanged(raw):
     """Includes key order, large numbers and all of Unicode."""
     kept = Bodies(Budget(0))
-    kept.add("u", raw)
+    kept.put("u", raw)
     assert is_packed(kept, "u")
     assert repr(kept.get("u")) == repr(raw)
-    assert repr(kept.replace("u", {})) == repr(raw)
-    assert kept.pop("u") == {} and not len(kept)
+    assert repr(kept.put("u", {})) == repr(raw)
+    assert kept.pop("u") == {} and not kept.kept
 
 
 def test_most_recently_used_bodies_stay_decoded_even_if_each_exceeds_the_budget(cache):
     for number in range(4):
-        cache.add(f"u{number}", {"n": number})
-    assert [is_packed(cache, uid) for uid in cache] == [True, True, False, False]
+        cache.put(f"u{number}", {"n": number})
+    assert [is_packed(cache, uid) for uid in cache.kept] == [True, True, False, False]
     assert cache.get("u0") == {"n": 0}
-    assert [is_packed(cache, uid) for uid in cache] == [False, True, True, False]
+    assert [is_packed(cache, uid) for uid in cache.kept] == [False, True, True, False]
 
 
 def test_replaced_and_removed_bodies_are_released(cache):
@@ -58,9 +58,9 @@ def test_replaced_and_removed_bodies_are_released(cache):
 
     made = [Body(n=number) for number in range(10)]
     seen = [weakref.ref(one) for one in made]
-    cache.add("u", made[0])
+    cache.put("u", made[0])
     for one in made[1:]:
-        cache.replace("u", one)
+        cache.put("u", one)
     del one, made
     assert [one() is not None for one in seen] == [False] * 9 + [True]
     cache.pop("u")
@@ -70,7 +70,7 @@ def test_replaced_and_removed_bodies_are_released(cache):
 def test_unserializable_body_is_stored_as_is(serialized_bodies):
     odd = {"n": object()}
     kept = Bodies(Budget(0))
-    kept.add("u", odd)
+    kept.put("u", odd)
     assert kept.get("u") is odd
 
 
@@ -87,7 +87,7 @@ def test_cached_body_takes_less_than_one_and_a_half_times_its_json_size(cache):
     tracemalloc.start()
     try:
         for number in range(1000, 3000):
-            cache.add(str(number), body(number))
+            cache.put(str(number), body(number))
         size = tracemalloc.get_traced_memory()[0] / 2000
     finally:
         tracemalloc.stop()
@@ -97,12 +97,12 @@ def test_cached_body_takes_less_than_one_and_a_half_times_its_json_size(cache):
 def filled(budget, count):
     kept = Bodies(budget)
     for number in range(count):
-        kept.add(str(number), {"n": 1})
+        kept.put(str(number), {"n": 1})
     return kept
 
 
 def count_decoded(kept):
-    return sum(not is_packed(kept, uid) for uid in kept)
+    return sum(not is_packed(kept, uid) for uid in kept.kept)
 
 
 @pytest.fixture
@@ -123,8 +123,8 @@ def test_caches_share_a_budget_and_the_largest_gives_way(budget):
 def test_dropped_caches_and_former_bodies_release_their_share(budget):
     filled(budget, 400)
     emptied = filled(budget, 600)
-    for uid in list(emptied):
-        emptied.replace(uid, {"n": 2})
+    for uid in list(emptied.kept):
+        emptied.put(uid, {"n": 2})
         emptied.pop(uid)
     assert count_decoded(filled(budget, 990)) == 990
 
@@ -133,7 +133,7 @@ def test_pass_over_more_bodies_than_fit_finds_some_decoded(budget):
     kept = filled(budget, 1500)
     for _ in range(2):
         hits = 0
-        for uid in kept:
+        for uid in kept.kept:
             hits += not is_packed(kept, uid)
             kept.get(uid)
         assert hits > 400

@@ -6,6 +6,7 @@ import pytest
 
 import opkit
 from opkit import Resource
+from opkit._core.api.body import name_of
 from opkit._core.api.resource import TrackedResource
 from opkit._registry.plan.parts import Filters
 from opkit._runtime.cache.predicates import FilterEvaluator, PredicateChain
@@ -444,7 +445,7 @@ def test_tracked_child_missing_from_a_list_reconciles_its_primary():
         dependents.on_change(change)
     asked.clear()
     for raw in (widget("known"), widget("a", owner="x"), widget("b", owner=None), widget("c", namespace="other")):
-        dependents.track(raw, is_late=False)
+        dependents.track(name_of(raw), raw, is_late=False)
     assert not asked
     for _ in range(2):
         dependents.end_list("default")
@@ -457,7 +458,7 @@ def test_tracked_child_missing_from_a_list_reconciles_its_primary():
 def test_child_tracked_after_the_list_reconciles_its_primary_immediately():
     asked = []
     dependents = widgets(Store(), asked)
-    dependents.track(widget("a"), is_late=True)
+    dependents.track(("default", "a"), widget("a"), is_late=True)
     assert len(asked) == 1
     dependents.end_list(None)
     assert len(asked) == 1
@@ -467,7 +468,7 @@ def test_tracked_children_are_bounded():
     asked = []
     dependents = widgets(Store(), asked)
     for number in range(10_001):
-        dependents.track(widget(f"w{number}", owner=f"u{number}"), is_late=False)
+        dependents.track(("default", f"w{number}"), widget(f"w{number}", owner=f"u{number}"), is_late=False)
     dependents.end_list(None)
     assert len(asked) == 10_000 and asked[0][0] == "u1"
 
