@@ -53,7 +53,7 @@ class NullForms:
         if comparison is None:
             return await self.writer.unset.omit(self.resource, self.manifest)
         meta = self.manifest["metadata"]
-        is_cached = bool(self.writer.cached_whole(self.resource, meta["name"], meta.get("namespace")))
+        is_cached = bool(self.writer.cached(self.resource, meta["name"], meta.get("namespace")))
 
         async def owned() -> Raw:
             entries = comparison.entries()
