@@ -21,6 +21,7 @@ from benchmarks.server import Server
 
 _HANDLERS = Path(__file__).parents[1] / "peers" / "opkit_references.py"
 _SELECTING = _HANDLERS.with_name("opkit_selectors.py")
+_OWNING = _HANDLERS.with_name("opkit_owns.py")
 
 _EVENT = "CPU of an event"
 _FEW = "opkit with a tenth of the primaries"
@@ -34,10 +35,12 @@ _BURST = 200
 
 _UNRELATED, _SIZE = 200, 200_000
 _GROWTH = "memory growth"
-_WATCHES: dict[str, dict[str, Any]] = {
-    "selector": {"label_selector": "app=shop"},
-    "metadata only": {"metadata_only": True},
-    "no options": {},
+_WHOLE = "no options"
+_WATCHES: dict[str, tuple[dict[str, Any], Path]] = {
+    "selector": ({"label_selector": "app=shop"}, _HANDLERS),
+    "metadata only": ({"metadata_only": True}, _HANDLERS),
+    _WHOLE: ({}, _HANDLERS),
+    "owns": ({}, _OWNING),
 }
 
 
@@ -121,7 +124,7 @@ async def measure_memory(options: Options) -> Row:
     """Compare the memory without unrelated Secrets, after their events, and after a restart that lists them."""
     count = options.size(_UNRELATED, _UNRELATED, options.objects)
     phases = ("from events", "from a list")
-    goals = [Goal(f"{_GROWTH} {phase}, {name}", 5.0) for name, watch in _WATCHES.items() if watch for phase in phases]
+    goals = [Goal(f"{_GROWTH} {phase}, {name}", 5.0) for name in _WATCHES if name != _WHOLE for phase in phases]
     row = Row("unrelated", f"{count} unrelated Secrets of {_SIZE // 1000} kB", goals)
     for _ in range(options.size(1, 3, options.rounds)):
         server = await options.target.apart()
@@ -130,7 +133,7 @@ async def measure_memory(options: Options) -> Row:
         for phase in phases:
             async with contextlib.AsyncExitStack() as stack:
                 processes = {
-                    name: await stack.enter_async_context(_operator(server, "each", watch))
+                    name: await stack.enter_async_context(_operator(server, "each", *watch))
                     for name, watch in _WATCHES.items()
                 }
                 if not empty:

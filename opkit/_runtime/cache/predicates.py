@@ -221,6 +221,8 @@ class PredicateChain:
                 (self._filters.delete, (change.body,)),
                 final_state_unknown=change.final_state_unknown,
             )
+        if change.lacks_old_content:  # the update filter can't judge how an object has become a child
+            return self._evaluator.run((self._filters.generic, (change.body,)))
         unreconciled = self.unreconciled.get(change.uid) if self.unreconciled else None
         if unreconciled is None:
             result = self._evaluate_difference(change.body, change.old)

@@ -84,7 +84,7 @@ class Keeper:
         if change.type is ChangeType.DELETED:
             self._without_owner.pop(change.uid, None)
             self._repairs.pop(change.uid, None)
-        elif _may_be_at_risk(change.body):
+        elif change.uid not in self.store.unrelated and _may_be_at_risk(change.body):
             self._check(change.uid)
 
     def on_owners_listed(self, namespace: str | None) -> None:

@@ -41,17 +41,17 @@ class Caches:
             del self.informers[options], self.stores[options]
 
     def bodies(self, name: str, namespace: str | None) -> Sequence[Raw]:
-        """Return the newest body with this name from each cache of whole objects. They differ while a watch lags."""
+        """Return the newest body with this name from each cache that has it whole. They differ while a watch lags."""
         found = []
         for store in self.stores.values():
-            if not store.metadata_only and (raw := store.find(name, namespace)) is not None:
+            if (raw := store.find(name, namespace, whole=True)) is not None:
                 found.append(raw)
         return found
 
     def partial_bodies(self, name: str, namespace: str | None) -> Sequence[Raw]:
-        """Return the newest body with this name from each metadata-only cache."""
-        stores = self.stores.values()
-        return [raw for one in stores if one.metadata_only and (raw := one.find(name, namespace)) is not None]
+        """Return the newest body with this name from each cache that has only its metadata."""
+        stores = [store for store in self.stores.values() if store.find(name, namespace, whole=True) is None]
+        return [raw for store in stores if (raw := store.find(name, namespace)) is not None]
 
     def begin_write(self, name: str, namespace: str | None) -> None:
         informers = list(self.informers.values())  # one that is added during the write must not get `end_write`
