@@ -180,6 +180,18 @@ def test_resync_counts_as_an_add_when_due_and_not_as_a_retry(event_injector):
     assert (queue(op, "adds_total"), queue(op, "retries_total")) == (2, 0)
 
 
+def test_change_counts_as_an_add_although_a_resync_is_queued(event_injector):
+
+    def reconcile(): ...
+
+    op = event_injector(reconciling(reconcile, resync=1000))
+    widget = op.add("widgets", "a", spec={"n": 0})
+    op.drain()
+    op.modify(widget, {"spec": {"n": 1}})
+    op.drain()
+    assert queue(op, "adds_total") == 2 and op.metric("opkit_requests_merged_total") == 0
+
+
 @pytest.mark.full
 def test_merged_changes_count_as_one_add(event_injector):
     """The queue duration is measured from the first change."""
