@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Sequence
 
-from opkit._core.api.body import Raw, identity, name_of
+from opkit._core.api.body import Raw, identity
 from opkit._core.api.resource import Resource, TrackedResource
 from opkit._core.api.watch import WatchOptions
 from opkit._runtime.cache.bodies import Budget
@@ -86,7 +86,10 @@ class Caches:
         `since` is the time when the handler's API call started.
         """
         for raw in found:
-            name, version = name_of(raw), version_number(raw)
+            meta = raw.get("metadata") or {}
+            if not meta.get("name"):
+                continue
+            name, version = (meta.get("namespace"), meta["name"]), version_number(raw)
             for informer in self.informers.values():
                 if informer.dependents:
                     informer.track(name, raw, since)

@@ -196,7 +196,8 @@ class Scheduler:
         """Record the start of a reconcile, whose writes pass its priority on to the reconciles that they trigger."""
         if self._predicates.unreconciled:
             self._predicates.seen(request.key)
-        self.require_read_if_lost_child(request.key)
+        if request.key in self.objects:
+            self.require_read_if_lost_child(request.key)
         self._low_runs.pop((self.full_name, request.key), None)
         if request.low_priority:
             self._low_runs[self.full_name, request.key] = None
