@@ -194,7 +194,8 @@ class Children(PrimaryIndex):
             attached = self._uids.get(identity(owner), ())
             return self._among([uid for uid in named if uid not in attached], None)
         namespace, name = self._place_of(lookup, owner)
-        return [*self._among(named, lookup), *filter(None, [self.store.find(name, namespace)])]
+        found = self.store.find(name, namespace, whole=not self.store.metadata_only)  # never an unrelated object
+        return [*self._among(named, lookup), *filter(None, [found])]
 
     def _place_of(self, lookup: Lookup, owner: Raw) -> tuple[str | None, str]:
         """Return where to look for a child whose `opkit/origin` is missing, or names another namespace."""

@@ -191,7 +191,7 @@ def test_other_controller_with_the_same_cache_gets_whole_objects(
     assert relation == "owns" or [] not in seen
 
 
-@pytest.mark.parametrize("data", [{"key": None}, {"key": "new"}], ids=str)
+@pytest.mark.parametrize("data", [None, {"key": "new"}], ids=str)
 def test_patch_of_an_unrelated_object_is_not_compared_with_its_metadata(registry, event_injector, data):
     @opkit.reconcile(*APPS, owns=["configmaps"], registry=registry)
     async def reconcile(cluster):
@@ -201,7 +201,7 @@ def test_patch_of_an_unrelated_object_is_not_compared_with_its_metadata(registry
     op.add(*X, data=DATA)
     op.add("apps", "a")
     op.settle()
-    assert op.get(X).get("data", {}).get("key") == data["key"]
+    assert op.get(X).get("data") == data
 
 
 def test_only_the_first_patch_that_changes_nothing_is_sent(registry, event_injector):
@@ -236,3 +236,19 @@ def test_sync_adopts_an_unrelated_object_only_on_request_and_keeps_its_data(regi
     op.drain()
     assert op.calls()[0].outcome == ("success" if adopt else "failure")
     assert op.get(X)["data"] == (DATA | {"more": "value"} if adopt else DATA)
+
+
+def test_read_by_name_omits_an_object_whose_owner_reference_has_another_kind(registry, event_injector):
+    seen = []
+
+    @opkit.reconcile(*APPS, owns=["configmaps"], registry=registry)
+    async def reconcile(secondary):
+        seen.append(secondary(*X))
+
+    op = event_injector(registry, collect_garbage=False)
+    app = op.add("apps", "a")
+    op.add(*X, data=DATA, metadata=owned_by(op.get(app), kind="Misspelled", controller=True))
+    assert "data" not in cached(op)
+    op.trigger(app)
+    op.settle()
+    assert seen == [None, None]
