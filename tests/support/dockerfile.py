@@ -46,6 +46,8 @@ class Stage:
         path = environment.get("PATH", "$PATH").replace("$PATH", f"{base / 'bin'}:{os.environ['PATH']}")
         words[0] = sys.executable if words[0] == "python" else words[0]
         environment = {**os.environ, **environment, "PATH": path}
+        if "compileall" in words[-1]:  # leave this machine's standard library alone
+            environment["PYTHONPYCACHEPREFIX"] = str(self.folder / "bytecode")
         subprocess.run(words, cwd=self.place(self.home), env=environment, check=True, timeout=600)
 
 

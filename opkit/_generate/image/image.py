@@ -33,6 +33,8 @@ RUN ["python", "-m", "venv", "/venv"]
 {build}
 
 FROM ${{PYTHON}}
+# The base image has no bytecode, so each start would compile the standard library.
+RUN {compile}
 ENV PATH=/venv/bin:$PATH PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1
 COPY --from=build /venv /venv
 WORKDIR {home}
@@ -45,6 +47,13 @@ USER 65532:65532
 ENTRYPOINT ["/venv/bin/dumb-init", "--single-child", "--", "/venv/bin/opkit"]
 CMD {command}
 """
+
+# A hash stays valid if a builder changes file times. Unlike the module's command, the function can't fail the build.
+_COMPILE = (
+    "import compileall, os, py_compile, re; "
+    "compileall.compile_dir(os.path.dirname(os.__file__), quiet=2, rx=re.compile('/(site-packages|test|idlelib)/'), "
+    "invalidation_mode=py_compile.PycInvalidationMode.UNCHECKED_HASH)"
+)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -103,6 +112,7 @@ class Image:
             home=HOME,
             first_stage="".join(f"{line}\n" for line in steps.first_stage),
             build="\n".join(steps.build),
+            compile=json.dumps(["python", "-c", _COMPILE]),
             final="\n".join(steps.final),
             command=json.dumps(["run", *self._source.handlers]),
         )

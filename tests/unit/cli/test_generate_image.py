@@ -1,6 +1,9 @@
 """Test the Python of a generated image, and how it installs the project's dependencies."""
 
+import json
 import re
+import subprocess
+import sys
 
 import pytest
 
@@ -57,6 +60,19 @@ def test_dependencies_are_installed_before_the_handlers_are_copied(dockerfile, f
 def test_a_file_that_only_configures_tools_is_not_installed(dockerfile):
     assert '"."' not in dockerfile({"pyproject.toml": '[tool.opkit]\nname = "a"'})
     assert '"."' in dockerfile({"setup.py": ""})
+
+
+def test_the_last_stage_compiles_the_standard_library(dockerfile, tmp_path):
+    last_stage = dockerfile({}).rpartition("\nFROM ")[2]
+    (step,) = re.findall(r"^RUN (.*compileall.*)", last_stage, re.MULTILINE)
+    library = tmp_path / "library"
+    for name in ("os.py", "json/decoder.py", "site-packages/pip.py"):
+        (library / name).parent.mkdir(parents=True, exist_ok=True)
+        (library / name).write_text("")
+    (library / "invalid.py").write_text("(")
+    code = f"import os; os.__file__ = {str(library / 'os.py')!r}; {json.loads(step)[-1]}"
+    subprocess.run([sys.executable, "-I", "-c", code], check=True)
+    assert {file.name.partition(".")[0] for file in library.rglob("*.pyc")} == {"os", "decoder"}
 
 
 def requiring(python):
