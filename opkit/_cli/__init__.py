@@ -5,8 +5,8 @@ Each command is in the module of the same name. That module is imported only whe
 version` does not have to load the API client.
 """
 
+import contextlib
 import functools
-import gc
 import importlib
 import sys
 from collections.abc import Sequence
@@ -15,6 +15,8 @@ lazy import difflib
 
 import click
 
+from opkit._cli.collector import collect_rarely as collect_rarely
+from opkit._cli.collector import permanent_objects
 from opkit._cli.output import WHOLE_PROCESS, echo
 lazy from opkit import _kopf_version as kopf_version
 lazy from opkit.errors import StartupError
@@ -40,16 +42,6 @@ _COMMANDS = {
 _NEED_KOPF = ("init", "run", "dev", "lease", "generate", "rbac-check", "adopt-from-kopf")
 
 
-def collect_rarely() -> None:
-    """
-    Raise the garbage collector's thresholds.
-
-    Most allocations of an operator (modules and cached objects) are long-lived and form no cycles. With the default
-    thresholds, scanning them repeatedly takes a third of the time of a large initial list.
-    """
-    gc.set_threshold(50_000, 20, 50)
-
-
 class _Commands(click.Group):
     """Load subcommands lazily, and print their errors as one line."""
 
@@ -59,10 +51,9 @@ class _Commands(click.Group):
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         if cmd_name not in _COMMANDS:
             return None
-        if cmd_name == "run":
-            collect_rarely()
         name = cmd_name.replace("-", "_")
-        command: click.Command = getattr(importlib.import_module(f"opkit._cli.{name}"), name)
+        with permanent_objects() if ctx.obj is WHOLE_PROCESS else contextlib.nullcontext():
+            command: click.Command = getattr(importlib.import_module(f"opkit._cli.{name}"), name)
         return command
 
     def resolve_command(
@@ -94,6 +85,7 @@ class _Commands(click.Group):
     ) -> Any:
         if args is None and standalone_mode:
             extra.setdefault("obj", WHOLE_PROCESS)
+            collect_rarely()
         run = functools.partial(super().main, args, prog_name, complete_var, standalone_mode=False, **extra)
         if not standalone_mode:
             return run()

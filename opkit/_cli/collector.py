@@ -1,0 +1,29 @@
+"""Keep the garbage collector from scanning objects that live as long as the process."""
+
+import contextlib
+import gc
+from collections.abc import Iterator
+
+
+def collect_rarely() -> None:
+    """
+    Raise the garbage collector's thresholds.
+
+    Most allocations of an operator (modules and cached objects) are long-lived and form no cycles. With the default
+    thresholds, scanning them repeatedly takes a third of the time of a large initial list.
+    """
+    gc.set_threshold(50_000, 20, 50)
+
+
+@contextlib.contextmanager
+def permanent_objects() -> Iterator[None]:
+    """Pause the collector during a block of imports, and exempt all objects that then exist from later collections."""
+    was_enabled = gc.isenabled()
+    gc.collect(1)  # the garbage of a handler module would stay forever
+    gc.disable()
+    try:
+        yield
+    finally:
+        gc.freeze()
+        if was_enabled:
+            gc.enable()
