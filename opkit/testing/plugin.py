@@ -28,6 +28,7 @@ from typing import Any
 import pytest
 
 from opkit import testing
+from opkit.testing._rewriting import plain_assertions
 
 # pytest reads a plugin's attributes and its fixtures' annotations, which would resolve lazy imports in every session.
 # So the functions import what they use, and the annotations are quoted.
@@ -42,6 +43,13 @@ _MADE = pytest.StashKey[list[Any]]()
 _INJECTOR = pytest.StashKey[Callable[..., Any]]()
 _NOT_WRITTEN = pytest.StashKey[str]()
 _MAKERS = frozenset({"event_injector", "replicas"})
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_load_initial_conftests(early_config: pytest.Config) -> None:
+    stack = contextlib.ExitStack()
+    stack.enter_context(plain_assertions())
+    early_config.add_cleanup(stack.close)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

@@ -315,6 +315,27 @@ def test_unused_plugin_imports_no_heavy_modules(session):
     ).assert_outcomes(passed=1)
 
 
+def test_pytest_rewrites_only_the_assertions_that_users_read(session, pytester):
+    pytester.makeconftest("import opkit.errors")
+    session(
+        """
+        import sys
+        import opkit.testing
+
+        def is_rewritten(module):
+            return type(sys.modules[module].__loader__).__module__.startswith("_pytest")
+
+        def test_it(event_injector):
+            assert not is_rewritten("opkit.errors")
+            assert not is_rewritten(type(event_injector("handlers.py")).__module__)
+            assert is_rewritten(opkit.testing.QueueConformance.__module__)
+            assert is_rewritten(opkit.testing.QueueBackendConformance.__module__)
+    """,
+        "--assert=rewrite",
+        apart=True,
+    ).assert_outcomes(passed=1)
+
+
 def test_kube_cluster_fixture_skips_without_kubebuilder_assets(session, monkeypatch):
     monkeypatch.delenv("KUBEBUILDER_ASSETS", raising=False)
     result = session("def test_it(kube_cluster): pass", "-rs")
