@@ -1,4 +1,4 @@
-"""Keep lazy imports from hiding handlers, and opkit's own from being resolved by accident."""
+"""Make kopf's imports lazy, and keep lazy imports from hiding handlers or from being resolved by accident."""
 
 import importlib
 import sys
@@ -28,6 +28,25 @@ def run_postponed_imports() -> None:
             # The names include optional modules, and the attributes in `from` statements.
             if not f"{name}.".startswith(f"{error.name}."):
                 raise
+
+
+def import_kopf() -> None:
+    """
+    Import kopf so that each of its names is imported on first use, unless it is already imported.
+
+    kopf would import its HTTP server and every client library that is installed. It imports those libraries in `try`
+    blocks, where no import is lazy, so it is the two imports of that module that have to be postponed.
+    """
+    mode, previous = sys.get_lazy_imports(), sys.get_lazy_imports_filter()
+    # The filter also applies to other threads, so it is the first to be set and the last to be restored.
+    sys.set_lazy_imports_filter(lambda importer, *_: (importer or "").partition(".")[0] == "kopf")
+    sys.set_lazy_imports("all")
+    try:
+        # One of the two imports is in the package, and the other in the module of this name.
+        _ = importlib.import_module("kopf").FieldSpec
+    finally:
+        sys.set_lazy_imports(mode)
+        sys.set_lazy_imports_filter(previous)
 
 
 def hide_lazy_names(module: types.ModuleType) -> None:

@@ -24,7 +24,7 @@ from opkit._core.reconcile.report import Outcome
 from opkit._core.timing.backoff import Backoff
 from opkit._core.timing.clock import Clock
 from opkit._leaderelection.leader_state import LeaderState
-from opkit._logging import get_logger
+from opkit._logging import get_logger, guard_library_loggers
 from opkit._registry.declarations.declarations import KopfDeclaration
 from opkit._registry.loader import kopf_handlers
 from opkit._registry.plan.parts import KopfHandler
@@ -56,6 +56,13 @@ _BLOCKED_TIMEOUT = 60.0
 _REPLACEMENT_TIMEOUT = 5.0
 
 _ATTEMPT_ARGUMENTS = ("retry", "started", "runtime")
+
+
+def _import_all_of_kopf() -> None:
+    """Resolve kopf's lazy imports at startup, so that none blocks a handler or creates a logger that is not guarded."""
+    for name in kopf.__all__:
+        getattr(kopf, name)
+    guard_library_loggers()
 
 
 class Pending(NamedTuple):
@@ -115,6 +122,7 @@ class KopfHost:
     async def start_up(self) -> None:
         """Check the settings and call the startup handlers. Raises `StartupError`."""
         conflicts.check_modes(self._own_settings)
+        _import_all_of_kopf()
         install_task_factory()
         self._shared.add_indices(one.source for one in self.handlers)
         # Startup handlers may register more handlers.
