@@ -1,11 +1,13 @@
 """Build a CRD manifest from `opkit.Object` subclasses, one for each API version."""
 
 import dataclasses
+import hashlib
 import re
 from collections.abc import Iterator, Sequence
 from typing import Any
 
 from opkit._core.api.body import clone
+from opkit._core.bounded_dict import BoundedDict
 from opkit._crd import models
 from opkit._crd.columns import Column, Scale
 from opkit._crd.markers import PRESERVE, RULES, name_schema_of, rules_of
@@ -20,6 +22,9 @@ _METADATA = {
 }
 
 _AGE = {"jsonPath": ".metadata.creationTimestamp", "name": "Age", "type": "date"}
+
+# Keyed by content, because each test defines the same classes again. `outline` copies what it takes from them.
+_structures = BoundedDict[tuple[bytes, str, bool, bool], StructuralSchema](256)
 
 
 @dataclasses.dataclass(frozen=True)
@@ -122,7 +127,12 @@ def _structure(cls: type[Object], part: ObjectField, *, has_value_checks: bool) 
     found = json_schema(part.form)
     if part.default is None:
         found = {**found, "default": None}  # treat null as absent
-    return StructuralSchema(found, path, has_defaults=part.name != "status", has_value_checks=has_value_checks)
+    has_defaults = part.name != "status"
+    key = (hashlib.sha256(repr(found).encode()).digest(), path, has_defaults, has_value_checks)
+    if (known := _structures.get(key)) is None:
+        known = StructuralSchema(found, path, has_defaults=has_defaults, has_value_checks=has_value_checks)
+        _structures[key] = known
+    return known
 
 
 def names_missing_field(schema: dict[str, Any], path: str) -> bool:

@@ -1,6 +1,7 @@
 """Validate a CRD schema with the rules of kube-apiserver, except for CEL cost estimation."""
 
 import dataclasses
+import hashlib
 import re
 from collections.abc import Iterator
 from typing import Any
@@ -11,6 +12,7 @@ from opkit._apiserver.schemas import cel_rules
 from opkit._apiserver.schemas.checks import SchemaValidator
 from opkit._apiserver.schemas.schema import identity_causes
 from opkit._core.api.body import Raw
+from opkit._core.bounded_dict import BoundedDict
 from opkit._kubemodel.structure import SchemaNode, plain, walk
 
 _TYPES = ("array", "boolean", "integer", "number", "object", "string")
@@ -23,6 +25,8 @@ _REASONS = ("FieldValueDuplicate", "FieldValueForbidden", "FieldValueInvalid", "
 _TEXT = re.compile(r"'(?:[^'\\]|\\.)*'|\"(?:[^\"\\]|\\.)*\"")
 _PATH = re.compile(r"(?<![\w.])self((?:\.\w+)+)(\s*\()?")
 _CEL_TYPES = {"string": "string", "integer": "int", "number": "double", "boolean": "bool"}
+
+_valid = BoundedDict[bytes, None](1024)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -38,6 +42,16 @@ class _SchemaLocation:
 
 
 def causes(schema: Raw, path: str) -> list[Cause]:
+    """Return the validation errors of a schema. A valid one is remembered, because each test installs it again."""
+    digest = hashlib.sha256(repr(schema).encode()).digest()
+    if digest in _valid:
+        return []
+    if not (found := _root_causes(schema, path)):
+        _valid[digest] = None
+    return found
+
+
+def _root_causes(schema: Raw, path: str) -> list[Cause]:
     found: list[Cause] = []
     if schema.get("nullable"):
         found.append(forbidden_value(f"{path}.nullable", "nullable cannot be true at the root"))

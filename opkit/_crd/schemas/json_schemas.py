@@ -2,6 +2,7 @@
 
 import builtins
 import collections
+import copy
 import datetime
 import decimal
 import enum
@@ -151,6 +152,12 @@ class _Generator(GenerateJsonSchema):
         if isinstance(default := schema.get("default"), datetime.timedelta) and NOTE not in found:
             found["default"] = format_duration(default)  # defaults appear in users' objects, so use Go's format
         return found
+
+    def encode_default(self, dft: Any) -> Any:
+        # pydantic would build a serializer for each default, which is half of the work for a typical model.
+        if dft is None or type(dft) in (bool, int, str) or (type(dft) in (list, dict) and not dft):
+            return copy.copy(dft)
+        return super().encode_default(dft)
 
     def definitions_schema(self, schema: Any) -> JsonSchema:
         self._core_definitions = [*self._core_definitions, *schema["definitions"]]

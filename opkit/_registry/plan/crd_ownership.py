@@ -1,8 +1,9 @@
 """Find the classes whose generated CRD may replace that of another project."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from opkit._core.api.body import Raw
+from opkit._core.api.resource import ResourceSelector
 from opkit._crd.objects import selector_of
 from opkit._kubemodel.builtin_resources import is_builtin
 from opkit._registry.declarations.declarations import ClassDeclaration
@@ -17,18 +18,23 @@ _PASSIVE_KOPF_HANDLERS = ("index", "validate", "mutate")
 
 def classes_of(plan: Plan, crd: Raw) -> list[ClassDeclaration]:
     """Return the classes of the kind that a generated CRD or a placeholder defines."""
-    spec = crd["spec"]
-    return [
-        declaration
-        for declaration in plan.classes
-        if selects(selector_of(declaration.resource), spec["group"], spec["names"]["plural"])
-    ]
+    return _classes_of(_selectors(plan), crd)
+
+
+def _selectors(plan: Plan) -> list[tuple[ResourceSelector, ClassDeclaration]]:
+    return [(selector_of(declaration.resource), declaration) for declaration in plan.classes]
+
+
+def _classes_of(selectors: Sequence[tuple[ResourceSelector, ClassDeclaration]], crd: Raw) -> list[ClassDeclaration]:
+    group, plural = crd["spec"]["group"], crd["spec"]["names"]["plural"]
+    return [declaration for selector, declaration in selectors if selects(selector, group, plural)]
 
 
 def unconfirmed_crds(plan: Plan) -> Iterator[tuple[Raw, ClassDeclaration]]:
     """Yield each generated CRD of which no class has `crd=True`, with its first class."""
+    selectors = _selectors(plan)
     for crd in plan.definitions:
-        classes = classes_of(plan, crd)
+        classes = _classes_of(selectors, crd)
         if not any(declaration.crd for declaration in classes):
             yield crd, classes[0]
 

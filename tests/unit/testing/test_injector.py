@@ -746,3 +746,32 @@ def test_a_killed_plain_handler_does_not_continue_in_its_except_block(event_inje
     op.restart(kill=True)
     op.settle()
     assert not continued and op.calls()[-1].outcome == "success"
+
+
+SAME_NAMES = """
+import opkit
+import pydantic
+
+class Spec(pydantic.BaseModel):
+    size: int = pydantic.Field({default}, le=5)
+
+@opkit.resource("shops.v1.example.com")
+class Shop(opkit.Object):
+    spec: Spec
+
+@opkit.reconcile(Shop)
+def reconcile():
+    pass
+"""
+
+
+def test_each_injector_has_the_crd_of_its_own_classes(tmp_path):
+    def default_size(default):
+        (tmp_path / str(default)).mkdir()
+        (file := tmp_path / str(default) / "handlers.py").write_text(SAME_NAMES.format(default=default))
+        with FakeEventInjector(file) as op:
+            return op.get(op.add("shops", "books", spec={})).spec["size"]
+
+    assert [default_size(1), default_size(2)] == [1, 2]
+    with pytest.raises(Exception, match="less than or equal to 5"):
+        default_size(6)
