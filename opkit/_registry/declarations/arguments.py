@@ -5,9 +5,10 @@ Signature checks, the runtime and the generated reference all use this list. Nev
 receive its object under it. A new argument is requested by its annotation.
 """
 
-import dataclasses
 import enum
 from collections.abc import Mapping
+
+import msgspec
 
 
 class ArgumentGroup(enum.Enum):
@@ -23,8 +24,7 @@ class ArgumentGroup(enum.Enum):
     ADMISSION = "the admission request"
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
-class Argument:
+class Argument(msgspec.Struct, frozen=True):
     """Describe an argument that handlers can request by name. `type` is the annotation to use for it."""
 
     name: str

@@ -1,18 +1,18 @@
 """Record the arguments and source location of each decorator, unvalidated, and the problems found in them."""
 
-import dataclasses
 import enum
 import sys
 import types
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final
 
+import msgspec
+
 from opkit._registry.predicates.expressions import FilterKind
 from opkit.errors import Problem
 
 
-@dataclasses.dataclass(frozen=True, order=True, slots=True)
-class SourceLocation:
+class SourceLocation(msgspec.Struct, frozen=True, order=True):
     """Identify a line in the user's source code."""
 
     file: str
@@ -63,16 +63,18 @@ class FromSettings(enum.Enum):
 FROM_SETTINGS: Final = FromSettings.FROM_SETTINGS
 
 
-@dataclasses.dataclass(frozen=True, kw_only=True, slots=True)
-class Declaration:
+class Declaration(msgspec.Struct, frozen=True, kw_only=True):
     """Record one use of an opkit decorator: the decorated function, the options and the source location."""
 
     function: Any
     place: SourceLocation
-    options: Mapping[str, Any] = dataclasses.field(default_factory=dict)
+    options: Mapping[str, Any] = {}
     """The decorator's options, unvalidated and including defaults. They can also be read as attributes."""
-    local: Mapping[str, Any] = dataclasses.field(default_factory=dict, repr=False)
+    local: Mapping[str, Any] = {}
     """The local variables where the decorator was called, for evaluating the handler's string annotations."""
+
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} at {self.place}>"  # the local variables may hold secrets
 
     def __getattr__(self, name: str) -> Any:
         try:
@@ -81,82 +83,77 @@ class Declaration:
             raise AttributeError(f"{type(self).__name__} has no option {name!r}") from error
 
 
-@dataclasses.dataclass(frozen=True, kw_only=True, slots=True)
-class ResourceDeclaration(Declaration):
+class ResourceDeclaration(Declaration, frozen=True, kw_only=True):
     """Record a decorator whose positional arguments name a resource."""
 
     resource: tuple[Any, ...]
 
 
-class ReconcileDeclaration(ResourceDeclaration):
+class ReconcileDeclaration(ResourceDeclaration, frozen=True):
     """Record a reconcile handler, which defines a controller."""
 
 
-class ClassDeclaration(ResourceDeclaration):
+class ClassDeclaration(ResourceDeclaration, frozen=True):
     """Record an `opkit.Object` subclass decorated with `@opkit.resource`. The field `function` holds the class."""
 
 
-class DeleteDeclaration(ResourceDeclaration):
+class DeleteDeclaration(ResourceDeclaration, frozen=True):
     """Record a delete handler."""
 
 
-class FinalizerDeclaration(ResourceDeclaration):
+class FinalizerDeclaration(ResourceDeclaration, frozen=True):
     """Record a finalizer handler."""
 
 
-class SecondaryDeclaration(ResourceDeclaration):
+class SecondaryDeclaration(ResourceDeclaration, frozen=True):
     """Record an `@opkit.secondary` function, which maps a related object to the primary objects to reconcile."""
 
 
-class ReferenceDeclaration(ResourceDeclaration):
+class ReferenceDeclaration(ResourceDeclaration, frozen=True):
     """Record an `@opkit.references` function, which returns the names that a primary object refers to."""
 
 
-@dataclasses.dataclass(frozen=True, kw_only=True, slots=True)
-class FilterDeclaration(ResourceDeclaration):
+class FilterDeclaration(ResourceDeclaration, frozen=True, kw_only=True):
     kind: FilterKind
 
 
-class AdmissionDeclaration(ResourceDeclaration):
+class AdmissionDeclaration(ResourceDeclaration, frozen=True):
     """Record a handler of admission requests."""
 
 
-class ValidateDeclaration(AdmissionDeclaration):
+class ValidateDeclaration(AdmissionDeclaration, frozen=True):
     """Record a validating webhook."""
 
 
-class MutateDeclaration(AdmissionDeclaration):
+class MutateDeclaration(AdmissionDeclaration, frozen=True):
     """Record a mutating webhook."""
 
 
-class ConvertDeclaration(ResourceDeclaration):
+class ConvertDeclaration(ResourceDeclaration, frozen=True):
     """Record a function that converts an object between two API versions."""
 
 
-class PollDeclaration(Declaration):
+class PollDeclaration(Declaration, frozen=True):
     """Record a function that polls external state."""
 
 
-@dataclasses.dataclass(frozen=True, kw_only=True, slots=True)
-class ActivityDeclaration(Declaration):
+class ActivityDeclaration(Declaration, frozen=True, kw_only=True):
     """Record a startup, shutdown, login or probe handler."""
 
     activity: Activity
 
 
-class PermissionDeclaration(Declaration):
+class PermissionDeclaration(Declaration, frozen=True):
     """Record an RBAC permission from `@opkit.rbac`. Its `function` is `None`."""
 
 
-@dataclasses.dataclass(frozen=True, kw_only=True, slots=True)
-class KopfDeclaration(Declaration):
+class KopfDeclaration(Declaration, frozen=True, kw_only=True):
     """Record a handler that a kopf decorator registered. `source` is the adapter's record of it."""
 
     source: Any
 
 
-@dataclasses.dataclass(frozen=True, kw_only=True, slots=True)
-class Mistake:
+class Mistake(msgspec.Struct, frozen=True, kw_only=True):
     """Record an invalid decorator call, so that it is reported with the other problems at compile time."""
 
     message: str

@@ -5,6 +5,7 @@ Handlers are never called here. Client libraries are recognized by name without 
 only to check a TypedDict.
 """
 
+import copy
 import dataclasses
 import enum
 import functools
@@ -16,6 +17,8 @@ import typing
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 lazy import difflib
+
+import msgspec
 
 from opkit._core.signatures import signature_of
 from opkit._crd.library_objects import is_typed_model, model_name, model_resource, version_problem
@@ -251,7 +254,7 @@ def link_to_object_class(found: Iterable[TypedArgument]) -> tuple[TypedArgument,
     found = tuple(found)
     wholes = [one.cls for one in found if not one.part and one.cls is not None]
     return tuple(
-        dataclasses.replace(one, cls=next((cls for cls in wholes if _matches_field(one.type, cls, one.part)), None))
+        copy.replace(one, cls=next((cls for cls in wholes if _matches_field(one.type, cls, one.part)), None))
         if one.part and one.cls is None
         else one
         for one in found
@@ -359,8 +362,7 @@ class Chooser(typing.Protocol):
     def choose(self, function: str, parameter: str, members: Sequence[Any], part: str = "") -> Any: ...
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
-class ObjectNames:
+class ObjectNames(msgspec.Struct, frozen=True):
     """
     List the parameter names that plausibly mean the handled object, such as `webapp` for `webapps`.
 
@@ -436,8 +438,7 @@ _KNOWN = {
 }
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
-class Signature:
+class Signature(msgspec.Struct, frozen=True):
     """Describe the arguments that a handler requests. If there are `problems`, the other fields may be incomplete."""
 
     is_async: bool = False

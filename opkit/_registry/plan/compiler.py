@@ -5,7 +5,7 @@ An invalid declaration still takes part in the other checks, so that one mistake
 """
 
 import collections
-import dataclasses
+import copy
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
@@ -62,7 +62,7 @@ def _with_chains(plans: Sequence[ResourcePlan], indirect: Sequence[Reference]) -
     """Add the plans' `chained` references (rule 13.23). `indirect` are those of resources without a controller."""
     declared = [*(one for plan in plans for one in plan.references), *indirect]
     return [
-        dataclasses.replace(
+        copy.replace(
             plan, chained=tuple(link for one in plan.references for link in _following(one, declared, [plan.resource]))
         )
         for plan in plans
@@ -78,7 +78,7 @@ def _following(
         return
     for one in declared:
         if one.of.may_equal(last.resource):
-            yield (link := dataclasses.replace(one, via=last))
+            yield (link := copy.replace(one, via=last))
             yield from _following(link, declared, [*passed, last.resource])
 
 
@@ -92,10 +92,10 @@ def named_for_metrics(plans: Sequence[ResourcePlan]) -> tuple[ResourcePlan, ...]
     wishes = [[list(_candidates(plan, controller)) for controller in plan.controllers] for plan in plans]
     uses = collections.Counter(name for names in wishes for one in names for name in one)
     return tuple(
-        dataclasses.replace(
+        copy.replace(
             plan,
             controllers=tuple(
-                dataclasses.replace(controller, metrics_name=next((name for name in one if uses[name] == 1), one[-1]))
+                copy.replace(controller, metrics_name=next((name for name in one if uses[name] == 1), one[-1]))
                 for controller, one in zip(plan.controllers, names, strict=True)
             ),
         )

@@ -1,9 +1,12 @@
 """Generate CRDs from the classes decorated with `@opkit.resource`. Problems are reported at the line of the class."""
 
+import copy
 import dataclasses
 import importlib.util
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
+
+import msgspec
 
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.api.watch import Watch
@@ -25,8 +28,7 @@ _CRD_OPTIONS = {"columns": False, "deprecated": False, "selectable": False, "ser
 MODELS_MISSING = "typed resources need pydantic: run `pip install pydantic`, or install opkit with the extra `models`"
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
-class GeneratedCrds:
+class GeneratedCrds(msgspec.Struct, frozen=True):
     """Store the CRD manifests in declaration order, and warnings about model features that a CRD can't express."""
 
     bodies: tuple[dict[str, Any], ...] = ()
@@ -35,8 +37,7 @@ class GeneratedCrds:
     """The permissive CRDs of the custom kinds with `crd=False`."""
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
-class _Draft:
+class _Draft(msgspec.Struct, frozen=True):
     """Store one CRD before its size is reduced, with its warnings and the descriptions that may be shortened."""
 
     body: dict[str, Any]
@@ -241,7 +242,7 @@ def _compile_crd(
             for problem in health.schema_problems(outline.schema):
                 problems.add(one.place, f"{one.function.__name__} can't be used with health=True: {problem}")
             outline.schema = health.with_health(outline.schema)
-            version = dataclasses.replace(version, columns=health.with_health_columns(version.columns))
+            version = copy.replace(version, columns=health.with_health_columns(version.columns))
         lost = [path for path in _paths(version) if builder.names_missing_field(outline.schema, path)]
         notes += [
             f"{one.function.__name__}: the JSONPath {path} shows nothing, since there is no such field" for path in lost

@@ -1,6 +1,6 @@
 """Compile the declarations of one resource into a `ResourcePlan`."""
 
-import dataclasses
+import copy
 import functools
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
@@ -223,7 +223,7 @@ class ResourceGroup:
                 declaration.place,
                 f"on_invalid handles validation failures, but {reconcile.name}() has no typed parameters",
             )
-        declaration = dataclasses.replace(declaration, function=declaration.on_invalid)
+        declaration = copy.replace(declaration, function=declaration.on_invalid)
         return compile_handler(declaration, HandlerRole.INVALID, self.problems)
 
     def _check_health(self, controllers: tuple[ControllerPlan, ...]) -> None:
@@ -343,7 +343,7 @@ class ResourceGroup:
 
 def _only_synced(owned: Watched) -> Watched:
     """Limit a watch to the children that `cluster.sync` has written."""
-    return dataclasses.replace(owned, watch=owned.watch._replace(label_selector=GROUP_LABEL))
+    return copy.replace(owned, watch=owned.watch._replace(label_selector=GROUP_LABEL))
 
 
 def _both(parse: Callable[[str], object], first: str | None, second: str | None) -> str | None:

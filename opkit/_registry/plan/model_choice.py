@@ -1,13 +1,14 @@
 """Choose the class in a parameter's annotation that describes a function's resource, and pass it to filters."""
 
 import copy
-import dataclasses
 import functools
 import operator
 import sys
 import types
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
+
+import msgspec
 
 from opkit._core.api.body import Body
 from opkit._core.api.resource import ResourceSelector
@@ -22,8 +23,7 @@ from opkit._registry.predicates.expressions import AllOf, AnyOf, Filter, FilterK
 from opkit.errors import InvalidObject
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
-class ModelChooser:
+class ModelChooser(msgspec.Struct, frozen=True):
     """Choose the models for the functions of one decorator, and report the annotations that have none."""
 
     named: Any

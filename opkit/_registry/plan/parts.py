@@ -5,6 +5,8 @@ import inspect
 from collections.abc import Callable, Hashable, Iterator
 from typing import Any
 
+import msgspec
+
 from opkit._core.api.body import Body
 from opkit._core.api.marks import ANCHOR_LABEL
 from opkit._core.api.resource import ResourceSelector
@@ -57,8 +59,7 @@ def globals_of(function: Any) -> dict[str, Any]:
     return getattr(inspect.unwrap(function) if hasattr(function, "__wrapped__") else function, "__globals__", {})
 
 
-@dataclasses.dataclass(frozen=True, eq=False, slots=True)
-class Finalizer:
+class Finalizer(msgspec.Struct, frozen=True, eq=False):
     name: str
     handler: Handler
     when: Filter | None = None
@@ -71,8 +72,7 @@ class Finalizer:
     """For opkit's own: the finalizers with which it is attached. Otherwise, only `cluster.sync` attaches it."""
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
-class Filters:
+class Filters(msgspec.Struct, frozen=True):
     """Store one controller's filters, combined by event type. A filter of `None` accepts all events of that type."""
 
     add: Filter | None = None
@@ -81,8 +81,7 @@ class Filters:
     generic: Filter | None = None
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
-class Watched:
+class Watched(msgspec.Struct, frozen=True):
     """Name a secondary resource, with the options of its watch and the filters for its events."""
 
     resource: ResourceSelector
@@ -105,8 +104,7 @@ NAMESPACES = Watched(ResourceSelector("namespaces", group=""), WatchOptions(meta
 """The watch that `namespace_selectors=True` adds."""
 
 
-@dataclasses.dataclass(frozen=True, eq=False, slots=True)
-class ControllerPlan:
+class ControllerPlan(msgspec.Struct, frozen=True, eq=False):
     """
     Describe one controller: its reconcile handler, filters and options.
 
@@ -162,8 +160,7 @@ class ControllerPlan:
         return tuple(dict.fromkeys(one.resource for one in self.owned))
 
 
-@dataclasses.dataclass(frozen=True, eq=False, slots=True)
-class Secondary:
+class Secondary(msgspec.Struct, frozen=True, eq=False):
     """Describe a secondary resource, and the function that maps its objects to primary objects."""
 
     resource: ResourceSelector
@@ -173,8 +170,7 @@ class Secondary:
     watch: WatchOptions = EVERYTHING
 
 
-@dataclasses.dataclass(frozen=True, eq=False, slots=True)
-class Reference:
+class Reference(msgspec.Struct, frozen=True, eq=False):
     """Describe a watched secondary resource, and the function that names the objects that a primary refers to."""
 
     resource: ResourceSelector
@@ -190,8 +186,7 @@ class Reference:
     """With `"*"`: whether a namespaced object may refer to another namespace."""
 
 
-@dataclasses.dataclass(frozen=True, eq=False, slots=True)
-class Poll:
+class Poll(msgspec.Struct, frozen=True, eq=False):
     """Describe a handler that polls external state every `interval` seconds. With `each`, it is called per object."""
 
     of: ResourceSelector
@@ -200,8 +195,7 @@ class Poll:
     handler: Handler
 
 
-@dataclasses.dataclass(frozen=True, eq=False, slots=True)
-class ResourcePlan:
+class ResourcePlan(msgspec.Struct, frozen=True, eq=False):
     """
     Describe one primary resource and its controllers.
 
@@ -237,8 +231,7 @@ class ResourcePlan:
         return any(reference.namespace_selectors for reference in (*self.references, *self.chained))
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
-class Permission:
+class Permission(msgspec.Struct, frozen=True):
     """
     Describe an RBAC permission from `@opkit.rbac`.
 
@@ -258,8 +251,7 @@ class Permission:
         return f"{', '.join(self.verbs)} {resource}{names}{where}"
 
 
-@dataclasses.dataclass(frozen=True, eq=False, slots=True)
-class KopfHandler:
+class KopfHandler(msgspec.Struct, frozen=True, eq=False):
     """Describe a handler that was registered with a kopf decorator, and that opkit hosts."""
 
     kind: str
@@ -293,8 +285,7 @@ class KopfHandler:
         return bool(self.target) and not self.is_webhook
 
 
-@dataclasses.dataclass(frozen=True, eq=False, slots=True)
-class AdmissionWebhook:
+class AdmissionWebhook(msgspec.Struct, frozen=True, eq=False):
     """Describe a validating or mutating handler, with the options of its decorator."""
 
     kind: str
@@ -320,8 +311,7 @@ class AdmissionWebhook:
         return f"/{self.kind}/{self.name}"
 
 
-@dataclasses.dataclass(frozen=True, eq=False, slots=True)
-class Converter:
+class Converter(msgspec.Struct, frozen=True, eq=False):
     """Describe a function that converts an object from the API version `source` to `target`."""
 
     source: str
@@ -329,8 +319,7 @@ class Converter:
     handler: Handler
 
 
-@dataclasses.dataclass(frozen=True, eq=False, slots=True)
-class ConversionWebhook:
+class ConversionWebhook(msgspec.Struct, frozen=True, eq=False):
     group: str
     plural: str
     converters: tuple[Converter, ...]

@@ -10,6 +10,8 @@ import os
 from collections.abc import Iterator
 from typing import Any
 
+import msgspec
+
 from opkit._core.api.watch import WatchOptions
 from opkit._core.config.settings import WatchStrategy
 from opkit._core.reconcile.retry import Retry
@@ -79,7 +81,7 @@ def _references(resource: ResourcePlan) -> tuple[Reference, ...]:
 
 
 def _controller_lines(controller: ControllerPlan) -> Iterator[str]:
-    for field in dataclasses.fields(controller):
+    for field in msgspec.structs.fields(controller):
         value = getattr(controller, field.name)
         match field.name:
             case "name" | "resource" | "strategy":
@@ -266,7 +268,7 @@ def as_dict(plan: Parts) -> dict[str, Any]:
         "shutdown": [_handler_dict(one) for one in plan.shutdown],
         "logins": [_handler_dict(one) for one in plan.logins],
         "probes": [{"id": name, **_handler_dict(one)} for name, one in plan.probes],
-        "permissions": [dataclasses.asdict(one) for one in plan.permissions],
+        "permissions": [msgspec.structs.asdict(one) for one in plan.permissions],
         "definitions": [body["metadata"]["name"] for body in plan.definitions],
         "notes": list(plan.notes),
         "watches": [{"resource": resource, **options._asdict()} for resource, options in watches(plan)],
@@ -281,7 +283,7 @@ def as_dict(plan: Parts) -> dict[str, Any]:
             for one in plan.kopf_handlers
         ],
         "webhooks": [
-            {field.name: _plain(getattr(one, field.name)) for field in dataclasses.fields(one)} for one in plan.webhooks
+            {name: _plain(value) for name, value in msgspec.structs.asdict(one).items()} for one in plan.webhooks
         ],
         "conversions": [
             {"crd": conversion.name, "from": one.source, "to": one.target, **_handler_dict(one.handler)}
@@ -293,7 +295,7 @@ def as_dict(plan: Parts) -> dict[str, Any]:
 
 def _controller_dict(controller: ControllerPlan) -> dict[str, Any]:
     options = {}
-    for field in dataclasses.fields(controller):
+    for field in msgspec.structs.fields(controller):
         value = getattr(controller, field.name)
         if field.default is FROM_SETTINGS:
             # Null means that the settings apply, so a disabled option is written as a string.

@@ -6,9 +6,10 @@ specific selector of that name.
 """
 
 import copy
-import dataclasses
 from collections.abc import Iterable, Sequence
 from typing import Any
+
+import msgspec
 
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.api.watch import Watch
@@ -114,8 +115,8 @@ def _with_plain_name(
                 "other controllers; name the resource directly here",
             )
     if isinstance(declaration, DeleteDeclaration | FilterDeclaration | FinalizerDeclaration):
-        return dataclasses.replace(declaration, resource=watch.resource, options=options)
-    return dataclasses.replace(declaration, options={**options, "of": watch.resource})
+        return msgspec.structs.replace(declaration, resource=watch.resource, options=options)
+    return msgspec.structs.replace(declaration, options={**options, "of": watch.resource})
 
 
 def _has_resource_of(reconcile: ReconcileDeclaration, watch: Watch) -> bool:

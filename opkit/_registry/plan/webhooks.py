@@ -1,6 +1,6 @@
 """Compile `@opkit.validate` and `@opkit.mutate` into admission webhooks, and `@opkit.convert` into one for each CRD."""
 
-import dataclasses
+import copy
 import functools
 import itertools
 import re
@@ -79,8 +79,8 @@ def _compile(declaration: AdmissionDeclaration, resource: ResourceSelector, prob
     )
     problems.attempt(place, _check_combination, webhook)
     if webhook.subresource == "status":  # unlike elsewhere, an invalid status is what the webhook is there to reject
-        typed = tuple(dataclasses.replace(one, is_none_if_invalid=False) for one in handler.typed)
-        return dataclasses.replace(webhook, handler=dataclasses.replace(handler, typed=typed))
+        typed = tuple(copy.replace(one, is_none_if_invalid=False) for one in handler.typed)
+        return copy.replace(webhook, handler=copy.replace(handler, typed=typed))
     return webhook
 
 
@@ -202,7 +202,7 @@ def compile_conversions(
             continue
         group, plural, source, target = named
         words = (declaration.from_,) if isinstance(declaration.from_, type) else (group, source, plural)
-        handler = compile_handler(dataclasses.replace(declaration, resource=words), HandlerRole.CONVERT, problems)
+        handler = compile_handler(copy.replace(declaration, resource=words), HandlerRole.CONVERT, problems)
         converters, last[group, plural] = found.setdefault((group, plural), {}), declaration
         if (other := converters.get((source, target))) is not None:
             problems.add(

@@ -1,10 +1,11 @@
 """Test the text and JSON forms of the plan."""
 
-import dataclasses
+import copy
 import json
 import os
 import textwrap
 
+import msgspec
 import pytest
 
 import opkit
@@ -116,15 +117,13 @@ def test_plan_serializes_to_json(plan):
 
 
 def test_new_option_is_printed_without_changes_to_the_printer(plan):
-
-    @dataclasses.dataclass(frozen=True, eq=False, slots=True)
-    class Newer(ControllerPlan):
+    class Newer(ControllerPlan, frozen=True):
         priority: int = 0
 
     (resource,) = plan.resources
-    given = {field.name: getattr(resource.controllers[0], field.name) for field in dataclasses.fields(ControllerPlan)}
+    given = msgspec.structs.asdict(resource.controllers[0])
     controllers = (Newer(**given), Newer(**given, priority=7))
-    newer = Plan(resources=(dataclasses.replace(resource, controllers=controllers),))
+    newer = Plan(resources=(copy.replace(resource, controllers=controllers),))
     assert [line.split() for line in str(newer).splitlines() if "priority" in line] == [["priority", "7"]]
     assert [one["priority"] for one in newer.as_dict()["resources"][0]["controllers"]] == [0, 7]
 
