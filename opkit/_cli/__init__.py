@@ -5,7 +5,6 @@ Each command is in the module of the same name. That module is imported only whe
 version` does not have to load the API client.
 """
 
-import contextlib
 import functools
 import importlib
 import sys
@@ -52,7 +51,7 @@ class _Commands(click.Group):
         if cmd_name not in _COMMANDS:
             return None
         name = cmd_name.replace("-", "_")
-        with permanent_objects() if ctx.obj is WHOLE_PROCESS else contextlib.nullcontext():
+        with permanent_objects():
             command: click.Command = getattr(importlib.import_module(f"opkit._cli.{name}"), name)
         return command
 

@@ -14,7 +14,7 @@ from opkit._cli.project_options import project_value, with_project_defaults
 from opkit._core.api import namespace_patterns
 from opkit._generate import handler_checks
 from opkit._generate.crds.crd_validation import checked_plan
-from opkit._generate.image.image import BuildContext
+from opkit._generate.image.build_context import BuildContext
 from opkit._registry.loader import LoadError
 from opkit._registry.loader.source_files import default_handlers_file
 from opkit._registry.plan.plan import Plan

@@ -4,6 +4,10 @@ import contextlib
 import gc
 from collections.abc import Iterator
 
+import click
+
+from opkit._cli.output import owns_process
+
 
 def collect_rarely() -> None:
     """
@@ -17,7 +21,14 @@ def collect_rarely() -> None:
 
 @contextlib.contextmanager
 def permanent_objects() -> Iterator[None]:
-    """Pause the collector during a block of imports, and exempt all objects that then exist from later collections."""
+    """
+    Pause the collector during a block of imports, and exempt all objects that then exist from later collections.
+
+    It does nothing if another program has called the command.
+    """
+    if click.get_current_context(silent=True) is None or not owns_process():
+        yield
+        return
     was_enabled = gc.isenabled()
     gc.collect(1)  # the garbage of a handler module would stay forever
     gc.disable()

@@ -8,14 +8,14 @@ from opkit._cli.installation_options import installation_options, known_kinds, o
 from opkit._cli.loading import load_offline
 from opkit._cli.output import write_lines
 from opkit._cli.project_options import is_from_project, with_project_defaults
-from opkit._cli.writing.chart import chart_directory, write_chart
 from opkit._cli.writing.generation import Generation, WriteOptions
 from opkit._cli.writing.image import make_image, review_image
 from opkit._cli.writing.kustomize import print_manifests, write_manifests
 from opkit._generate.deployment_options.installation import Installation
 from opkit._generate.deployment_options.table import MONITORING, OPTIONS
 from opkit._generate.image import python_version
-from opkit._generate.image.image import BuildContext, Image
+from opkit._generate.image.build_context import BuildContext
+from opkit._generate.image.image import Image
 from opkit._generate.image.image_notes import (
     kopf_pin_notes,
     missing_extra_notes,
@@ -26,6 +26,7 @@ from opkit._generate.image.opkit_source import OpkitSource
 from opkit._generate.manifests.manifests import Part
 from opkit._generate.rbac.usage import Usage
 from opkit._registry.plan.plan import Plan
+lazy from opkit._cli.writing.chart import chart_directory, write_chart
 
 _FOLDER = "config"
 

@@ -24,14 +24,14 @@ from opkit._generate.crds.supplied_crds import check_supplied_crds
 from opkit._generate.deployment_options import table
 from opkit._generate.deployment_options.installation import Certificates, Installation
 from opkit._generate.deployment_options.record import Decorator, Option, flags
-from opkit._generate.image.image import BuildContext
-from opkit._generate.image.opkit_source import OpkitSource
+from opkit._generate.image.build_context import BuildContext
 from opkit._generate.kinds import Kinds, kinds_in_files
 from opkit._registry.loader.source_files import default_handlers_file
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.resource_names import singular_of
 from opkit._registry.registry import Registry
 from opkit.errors import OpkitError
+lazy from opkit._generate.image.opkit_source import OpkitSource
 
 Load = Callable[[Sequence[str], Sequence[str]], Registry]
 

@@ -1,12 +1,12 @@
 """Read the defaults of `opkit generate`, `check` and `rbac-check` from `[tool.opkit]` in pyproject.toml."""
 
-import difflib
 import os
 import re
 import tomllib
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
+lazy import difflib
 
 import click
 from click.core import ParameterSource

@@ -16,7 +16,7 @@ from opkit._cli.project_options import with_project_defaults
 from opkit._client.access_review import is_allowed
 from opkit._client.remote import RemoteCluster
 from opkit._generate.deployment_options.installation import Installation
-from opkit._generate.image.image import BuildContext
+from opkit._generate.image.build_context import BuildContext
 from opkit._generate.rbac.rules import RoleScope, Rule, plural_warnings, rules_for, scope_warnings
 from opkit._registry.plan.plan import Plan
 

@@ -7,10 +7,10 @@ The facts include what was removed after 1.20. `tests/e2e/kube/test_builtin_api.
 import functools
 import re
 
-from opkit._apiserver.kinds.builtin_kinds import builtin_kinds
-from opkit._apiserver.kinds.kind import SUBRESOURCE_VERBS
 from opkit._kubemodel.builtin_resources import BUILTIN_RESOURCES, BuiltinResource
 from opkit._registry.plan.resource_names import singular_of
+lazy from opkit._apiserver.kinds.builtin_kinds import builtin_kinds
+lazy from opkit._apiserver.kinds.kind import SUBRESOURCE_VERBS
 
 CLOSED_GROUPS = {
     "": "v1",

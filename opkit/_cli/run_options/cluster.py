@@ -10,15 +10,16 @@ from typing import Any
 
 import click
 
+from opkit._cli.collector import permanent_objects
 from opkit._cli.connection_options import embedded_environment
 from opkit._cli.output import report_errors
-from opkit._files.crd_files import crds_in
 from opkit._logging import get_logger
 from opkit._registry.plan.plan import Plan
 lazy from opkit._apiserver.embedded import manifests
 lazy from opkit._apiserver.embedded.manifests import files_in
 lazy from opkit._apiserver.embedded.server import reserve
 lazy from opkit._cli.embedded.server import Embedded
+lazy from opkit._files.crd_files import crds_in
 lazy from opkit._generate.crds.supplied_crds import check_supplied_crds
 
 
@@ -67,7 +68,8 @@ class ClusterOptions:
         imported. The files of --apply are read too, so that an invalid one is reported before those slow imports.
         """
         command = click.get_current_context()
-        reservation = command.with_resource(reserve())
+        with permanent_objects():  # this imports the server
+            reservation = command.with_resource(reserve())
         command.with_resource(embedded_environment(reservation.kubeconfig))
         with report_errors():
             objects = manifests.load(self.apply)

@@ -4,10 +4,10 @@ Reject the `OPKIT_RUN_*` environment variables that match no option of `opkit ru
 click ignores them, so a misspelled name could leave an operator in all namespaces, or without leader election.
 """
 
-import difflib
 import os
 import re
 from collections.abc import Sequence
+lazy import difflib
 
 import click
 

@@ -9,7 +9,7 @@ from opkit._core.config.settings import LeaderElectionMode
 from opkit._generate import handler_checks
 from opkit._generate.crds import crd_sizes
 from opkit._generate.deployment_options.installation import Installation
-from opkit._generate.image.image import BuildContext
+from opkit._generate.image.build_context import BuildContext
 from opkit._generate.kinds import Kinds
 from opkit._generate.manifests import webhook_notes
 from opkit._generate.manifests.manifests import Manifests, Part

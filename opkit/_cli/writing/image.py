@@ -6,7 +6,8 @@ from pathlib import Path
 from opkit._cli.output import Failure, write, write_lines
 from opkit._core.safe_text import escape_line
 from opkit._generate.image import dockerignore, ignore_rules
-from opkit._generate.image.image import BuildContext, Image
+from opkit._generate.image.build_context import BuildContext
+from opkit._generate.image.image import Image
 from opkit._generate.image.image_notes import absolute_wheel_notes, leftover_notes, unused_lock_notes
 from opkit._generate.image.opkit_source import OpkitSource
 from opkit._generate.manifests import folder

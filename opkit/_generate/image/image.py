@@ -1,19 +1,18 @@
 """
-Write the Dockerfile of an operator, and locate the handlers in its image.
+Write the Dockerfile of an operator.
 
 `install_steps` has the instructions for each layout of a project. opkit itself is installed from a wheel or URL
 (`OpkitSource`), unless the project's dependency file already says where to get it.
 """
 
-import dataclasses
 import json
 import os
-from collections.abc import Iterable, Iterator
-from pathlib import Path
+from collections.abc import Iterator
 
 from opkit._generate.deployment_options.installation import Certificates, Installation
 from opkit._generate.image import layout_notes, python_version
-from opkit._generate.image.install_steps import HOME, Contents, steps_for
+from opkit._generate.image.build_context import HOME, BuildContext
+from opkit._generate.image.install_steps import Contents, steps_for
 from opkit._generate.image.opkit_source import OpkitSource
 from opkit._generate.image.project_layout import Layout, Project
 from opkit._generate.image.requirements import PROJECT
@@ -54,40 +53,6 @@ _COMPILE = (
     "compileall.compile_dir(os.path.dirname(os.__file__), quiet=2, rx=re.compile('/(site-packages|test|idlelib)/'), "
     "invalidation_mode=py_compile.PycInvalidationMode.UNCHECKED_HASH)"
 )
-
-
-@dataclasses.dataclass(frozen=True, slots=True)
-class BuildContext:
-    """Store the Docker build context, which becomes `/app`, and the `opkit run` arguments that name its handlers."""
-
-    folder: Path
-    handlers: tuple[str, ...]
-    subdirectory: str = ""
-    """The handlers' directory, if the user chose a build context above it."""
-
-    @classmethod
-    def of(cls, paths: Iterable[str], modules: Iterable[str], chosen: str | None = None) -> BuildContext:
-        """
-        Return the build context for the given handler paths and modules. Modules must be in the current directory.
-
-        Raises `OpkitError` if the `chosen` directory does not contain them.
-        """
-        places = [_resolve_handlers_path(Path(path).absolute()) for path in paths]
-        modules = tuple(modules)
-        roots = [*map(_import_root, places), *([Path.cwd()] if modules else [])]
-        smallest = Path(os.path.commonpath(roots))
-        folder = smallest
-        if chosen is not None:
-            folder = Path(os.path.abspath(chosen))
-            places = [Path(os.path.abspath(path)) for path in places]
-            smallest = Path(os.path.abspath(smallest))
-            if not smallest.is_relative_to(folder):
-                raise OpkitError(
-                    f"--build-context {chosen} does not contain the handlers; name {smallest} or a directory above it"
-                )
-        found = [(Path(HOME) / path.relative_to(folder)).as_posix() for path in places]
-        subdirectory = "/".join(smallest.relative_to(folder).parts)
-        return cls(folder, (*found, *(f"--module={module}" for module in modules)), subdirectory)
 
 
 class Image:
@@ -157,14 +122,3 @@ def uses_kubernetes_models(plan: Plan) -> bool:
         return plan.names_kubernetes_models
     # An `opkit.Object` is no pydantic type. Its parts are in the list.
     return any(models.uses_kubernetes_models(type_) for type_ in types if not hasattr(type_, "__opkit_parts__"))
-
-
-def _resolve_handlers_path(path: Path) -> Path:
-    """Return a directory's handlers.py, or else the path itself, so that `.` and `handlers.py` give the same output."""
-    handlers = path / "handlers.py"
-    return handlers if handlers.is_file() else path
-
-
-def _import_root(path: Path) -> Path:
-    """Return the import root for a path: the parent of a file or package, or else the directory itself."""
-    return path if path.is_dir() and not (path / "__init__.py").is_file() else path.parent

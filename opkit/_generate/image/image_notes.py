@@ -11,7 +11,8 @@ lazy from packaging.version import InvalidVersion, Version
 from opkit import _kopf_version as kopf_version
 from opkit._generate.deployment_options.installation import Certificates, Installation
 from opkit._generate.image import python_version
-from opkit._generate.image.image import BuildContext, uses_kubernetes_models
+from opkit._generate.image.build_context import BuildContext
+from opkit._generate.image.image import uses_kubernetes_models
 from opkit._generate.image.opkit_source import VENDOR
 from opkit._generate.image.project_layout import Project
 from opkit._generate.image.requirements import (

@@ -6,6 +6,7 @@ import posixpath
 import re
 from collections.abc import Callable, Iterator, Sequence
 
+from opkit._generate.image.build_context import HOME
 from opkit._generate.image.opkit_source import OpkitSource
 from opkit._generate.image.project_layout import Layout, Project
 from opkit._generate.image.requirements import (
@@ -19,8 +20,6 @@ from opkit._generate.image.requirements import (
     needed_paths,
 )
 from opkit._generate.image.wheel import DISTRIBUTION
-
-HOME = "/app"
 
 _COPY_ALL = f"COPY . {HOME}"
 _PIP = ("/venv/bin/pip", "install", "--no-cache-dir")

@@ -3,8 +3,8 @@
 import dataclasses
 from typing import Any
 
-from opkit._registry.plan import printing
 from opkit._registry.plan.parts import Parts
+lazy from opkit._registry.plan import printing
 
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
