@@ -8,6 +8,7 @@ ready replica can take over at once. A replica with `--webhook` is instead ready
 routes only to ready pods, and the first list may need conversion.
 """
 
+import copy
 import dataclasses
 import datetime
 import enum
@@ -104,7 +105,7 @@ def readiness(operator: Operator) -> Readiness:
         return found
     if host.listener_problem is not None:
         return Readiness(Phase.STARTING, host.listener_problem)
-    return dataclasses.replace(found, serves_webhooks=True)
+    return copy.replace(found, serves_webhooks=True)
 
 
 def _phase(operator: Operator) -> Readiness:

@@ -23,8 +23,6 @@ from opkit._apiserver.webhooks.exchange import Call, Exchange, Outcome
 from opkit._core.api.body import Raw, metadata
 from opkit._core.config.settings import Settings
 from opkit._core.reconcile.triggers import Trigger
-from opkit._endpoints.metrics.samples import read
-from opkit._endpoints.metrics.values import value_of
 from opkit.testing import _checks
 from opkit.testing._cluster.edits import as_received
 from opkit.testing._cluster.history import recorded
@@ -40,6 +38,8 @@ from opkit.testing._operator.process import PERIODIC, RESYNCS, Process, copy_of
 from opkit.testing._requests.connection import ProcessConnection
 from opkit.testing._requests.hooks import InterceptedConnection, MethodCall
 from opkit.testing._time.loop import VirtualLoop
+lazy from opkit._endpoints.metrics.samples import read
+lazy from opkit._endpoints.metrics.values import value_of
 lazy from opkit.testing._real_io.resources import disconnect
 
 

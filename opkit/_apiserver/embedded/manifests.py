@@ -16,9 +16,9 @@ from opkit._core.api.body import Raw, reference
 from opkit._core.api.protocol import ApiRequest
 from opkit._crd.placeholders import is_placeholder
 from opkit._files import reader
-from opkit._files.manifests import objects_in
 from opkit._kubemodel.builtin_resources import BUILTIN_RESOURCES
 from opkit.errors import ApiError, NotFound, OpkitError
+lazy from opkit._files.manifests import objects_in
 
 _SUFFIXES = frozenset({".yaml", ".yml", ".json"})
 _FIRST = ("CustomResourceDefinition", "Namespace")

@@ -1,7 +1,6 @@
 """Implement the options of `opkit run` that select its cluster: a kubeconfig, or the embedded API server."""
 
 import asyncio
-import dataclasses
 import functools
 import os
 from collections.abc import Callable
@@ -9,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import click
+import msgspec
 
 from opkit._cli.collector import permanent_objects
 from opkit._cli.connection_options import embedded_environment
@@ -23,8 +23,7 @@ lazy from opkit._files.crd_files import crds_in
 lazy from opkit._generate.crds.supplied_crds import check_supplied_crds
 
 
-@dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
-class ClusterOptions:
+class ClusterOptions(msgspec.Struct, frozen=True, kw_only=True):
     """Store which cluster the operator connects to, and the files of an embedded one."""
 
     kubeconfig: str | None
@@ -97,7 +96,7 @@ def cluster_options(function: Callable[..., Any]) -> Callable[..., Any]:
     @functools.wraps(function)
     def wrapper(**options: Any) -> Any:
         cluster = ClusterOptions(
-            **{field.name: options.pop(field.name) for field in dataclasses.fields(ClusterOptions)}
+            **{field.name: options.pop(field.name) for field in msgspec.structs.fields(ClusterOptions)}
         )
         cluster.check()
         return function(cluster=cluster, **options)

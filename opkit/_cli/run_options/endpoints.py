@@ -15,6 +15,7 @@ from ssl import SSLContext
 from typing import Any, Protocol
 
 import click
+import msgspec
 lazy import cryptography
 
 from opkit._cli.output import Failure
@@ -79,8 +80,7 @@ class OperatorRoutes:
         return dashboard_routes.route_group(OperatorStatus(self._operator), authenticator)
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
-class _EnabledEndpoint:
+class _EnabledEndpoint(msgspec.Struct, frozen=True):
     """Describe an HTTP endpoint that a command-line option enables, before the operator exists."""
 
     option: str
@@ -89,8 +89,7 @@ class _EnabledEndpoint:
     certificates: Path | SSLContext | None = None
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
-class EndpointOptions:
+class EndpointOptions(msgspec.Struct, frozen=True):
     """Store all HTTP endpoints that the command line enables."""
 
     requested: tuple[_EnabledEndpoint, ...]

@@ -6,7 +6,6 @@ called kopf-run, mean nothing to kopf either.
 """
 
 import contextlib
-import dataclasses
 import importlib.machinery
 import importlib.util
 import os
@@ -16,6 +15,7 @@ from pathlib import Path
 from typing import Any
 
 import click
+import msgspec
 from click.core import ParameterSource
 
 from opkit._cli.logs import LogFormat
@@ -178,8 +178,7 @@ def _liveness(text: str) -> str:
     return text
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
-class _Unsupported:
+class _Unsupported(msgspec.Struct, frozen=True):
     """Describe a variable that configures kopf's peering, which leader election replaces."""
 
     variable: str

@@ -1,11 +1,11 @@
 """Define the options of `opkit run` and `opkit queue` for a work queue shared through PostgreSQL or Redis."""
 
-import dataclasses
 import functools
 from collections.abc import Callable
 from typing import Any
 
 import click
+import msgspec
 
 from opkit._core.config.settings import Role, Settings
 from opkit.errors import QueueBackendError
@@ -17,8 +17,7 @@ type _QueueBackend = QueueBackend
 _ROLES = [role.value for role in Role]
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
-class QueueOptions:
+class QueueOptions(msgspec.Struct, frozen=True):
     """Store the command-line options for a work queue that several processes share."""
 
     backend: _QueueBackend | None

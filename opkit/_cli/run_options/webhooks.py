@@ -1,7 +1,6 @@
 """Implement the `--webhook` options of `opkit run`. The webhook server is imported only if they are given."""
 
 import contextlib
-import dataclasses
 import functools
 import importlib.util
 import re
@@ -12,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 import click
+import msgspec
 
 from opkit._cli.output import Failure
 from opkit._cli.supervisor.membership import current_worker
@@ -33,8 +33,7 @@ _AUTO = "auto"
 _LABEL = r"[a-z0-9](?:[-a-z0-9]{0,61}[a-z0-9])?"
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
-class WebhookOptions:
+class WebhookOptions(msgspec.Struct, frozen=True):
     """Store the address of the webhook listener, and the source of its certificate."""
 
     address: Address

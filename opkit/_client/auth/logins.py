@@ -12,6 +12,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+import msgspec
+
 from opkit._client.auth import kubeconfig as kubeconfigs
 from opkit._client.auth.connection_info import ConnectionInfo, Infos
 from opkit._client.auth.credential_cache import LoadedCredentials
@@ -25,8 +27,7 @@ SERVICE_ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 _SERVICE = "https://kubernetes.default.svc"
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
-class Login:
+class Login(msgspec.Struct, frozen=True):
     """
     Describe a source of credentials, which `read` loads.
 

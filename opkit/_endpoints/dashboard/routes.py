@@ -4,7 +4,7 @@ Serve the web UI at `/`, next to the status API.
 The document contains no operator data, so it needs no authentication; the API does.
 """
 
-import dataclasses
+import copy
 import functools
 import secrets
 from importlib.resources import files
@@ -47,4 +47,4 @@ def route_group(source: StatusSource, authenticator: Authenticator) -> RouteGrou
 
     api = state.route_group(source, authenticator)
     root = aiohttp.web.get("/", state.with_host_check(page, authenticator))
-    return dataclasses.replace(api, name="the web UI", routes=(root, *api.routes))
+    return copy.replace(api, name="the web UI", routes=(root, *api.routes))

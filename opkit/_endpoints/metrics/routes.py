@@ -5,7 +5,7 @@ Samples are read in the event loop and rendered in a thread. Concurrent scrapes 
 """
 
 import asyncio
-import dataclasses
+import copy
 import functools
 from collections.abc import Iterable, Iterator, Mapping
 
@@ -117,4 +117,4 @@ def with_authentication(group: RouteGroup, authenticator: Authenticator) -> Rout
     routes = (
         aiohttp.web.route(route.method, route.path, functools.partial(serve, route.handler)) for route in group.routes
     )
-    return dataclasses.replace(group, routes=tuple(routes))
+    return copy.replace(group, routes=tuple(routes))

@@ -1,11 +1,11 @@
 """Define groups of HTTP routes that can share a port."""
 
 import contextlib
-import dataclasses
 from collections.abc import Callable
 from pathlib import Path
 from ssl import SSLContext
 
+import msgspec
 lazy from aiohttp.web import RouteDef
 
 from opkit._endpoints.server.address import Address
@@ -14,8 +14,7 @@ from opkit._endpoints.server.address import Address
 type _RouteDef = RouteDef
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
-class RouteGroup:
+class RouteGroup(msgspec.Struct, frozen=True):
     """Store related HTTP routes, such as the health probes, independently of the address that serves them."""
 
     name: str
@@ -28,8 +27,7 @@ class RouteGroup:
     """Whether requests have bodies, which must not be logged. Such routes limit their size and log failures."""
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
-class HttpEndpoint:
+class HttpEndpoint(msgspec.Struct, frozen=True):
     """Pair a group of HTTP routes with the address to serve them at."""
 
     option: str

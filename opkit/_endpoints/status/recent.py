@@ -2,9 +2,10 @@
 
 import asyncio
 import collections
-import dataclasses
 import itertools
 from collections.abc import Sequence
+
+import msgspec
 
 from opkit._core.counters import ControllerCounters, Counters
 from opkit._core.timing.clock import LoopClock
@@ -21,15 +22,13 @@ WINDOW = 300.0
 _SHORTEST = 60.0
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
-class _Snapshot:
+class _Snapshot(msgspec.Struct, frozen=True):
     at: float
     errors: int
     took: tuple[int, ...]
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
-class RecentRates:
+class RecentRates(msgspec.Struct, frozen=True):
     """Store a controller's recent rates, and percentiles in seconds, which are `None` if nothing ran."""
 
     runs_per_minute: float
