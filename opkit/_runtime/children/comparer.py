@@ -11,19 +11,18 @@ from typing import NamedTuple
 
 import msgspec
 
-from opkit._core.api.body import Raw
+from opkit._core.api.body import Raw, identity
 from opkit._core.api.marks import OWNER_LABEL, OWNERSHIP_MARKS, PARTS, PROVENANCE_ANNOTATION, find_mark
 from opkit._core.api.resource import Resource
 from opkit._core.api.tool_marks import LEFT_OUT
 from opkit._kubemodel.field_sets import field, name_of
 from opkit._runtime.apply.no_op_applies import Comparison, Fields, OwnedCache, fields_of
-from opkit._runtime.cache.applied_fields import PackedEntries
+from opkit._runtime.cache.applied_fields import AddedMarks, PackedEntries
 from opkit._runtime.children.call import ObjectCall
 from opkit._runtime.children.rules.inherited import needed_opt_out
 from opkit._runtime.children.rules.manifests import add_owner, encode_string_data
 from opkit._runtime.children.rules.marks import HELM_POLICY_ANNOTATION, origin_of
 from opkit._runtime.children.rules.ownership import Ownership, has_same_marks
-from opkit._runtime.children.state import AddedMarks
 from opkit._runtime.writer.kind_schemas import may_have_null
 lazy from opkit._runtime.apply.apply_comparison import KindModel, OwnedFields
 
@@ -63,14 +62,13 @@ def compare_unmarked(call: ObjectCall, resource: Resource, manifest: Raw, owners
         return None
     cache, child, _ = cached
     model = cache.model(resource)
-    inputs = _hash_of_inputs(body, child, packed, ownership, model)
-    uid = child["metadata"].get("uid")
-    if inputs is not None and (verdict := call.state.verdicts.get(uid)) is not None and verdict[0] == inputs:
+    verdicts, uid, inputs = cache.store.verdicts, identity(child), _hash_of_apply(body, packed, ownership, model)
+    if (verdict := verdicts.get(uid)) is not None and verdict[0] == inputs:
         marks, is_no_op = verdict[1], True
     elif (shape := _known_shape(call, resource, body, cached, ownership, model)) is not None:
         marks, is_no_op = shape.marks, model.is_no_op(body, child, shape.fields, packed.compressed)
         if is_no_op and inputs is not None:
-            call.state.verdicts[uid] = (inputs, marks)
+            verdicts[uid] = (inputs, marks)
     else:
         return None
     if "ownerReferences" not in child["metadata"] and needed_opt_out(body, ownership.owner):
@@ -116,20 +114,18 @@ def find(call: ObjectCall, verb: str, resource: Resource, meta: Raw) -> _Cached 
     return None
 
 
-def _hash_of_inputs(
-    manifest: Raw, child: Raw, packed: PackedEntries, ownership: Ownership, model: KindModel
-) -> int | None:
-    """Return a hash of all that `_known_shape` and `is_no_op` depend on, or `None` if a value can't be encoded."""
-    compared = {**child, "metadata": {**child["metadata"], "resourceVersion": None, "managedFields": None}}
-    if "status" not in manifest:
-        compared.pop("status", None)
-    owner = (ownership.reference, ownership.owner["metadata"].get("namespace"), ownership.manager)
+def _hash_of_apply(manifest: Raw, packed: PackedEntries, ownership: Ownership, model: KindModel) -> int | None:
+    """Return a hash of all that a verdict depends on apart from the child's body, or `None` if it can't be kept."""
+    if "status" in manifest:
+        return None
     try:
-        return hash(
-            _encode((manifest, compared, packed.compressed, owner, ownership.options, ownership.author, model.number))
-        )
+        content = _encode(manifest)
     except TypeError, ValueError, OverflowError, RecursionError:
         return None
+    owner = (*ownership.reference.values(), ownership.owner["metadata"].get("namespace"))
+    return hash(
+        (content, packed.compressed, owner, ownership.manager, ownership.options, ownership.author, model.number)
+    )
 
 
 def _known_shape(

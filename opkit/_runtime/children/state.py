@@ -3,7 +3,7 @@
 import dataclasses
 import math
 import time
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection
 from typing import NamedTuple
 
 from opkit._core.api.body import Raw, identity, is_deleting
@@ -30,13 +30,6 @@ class Lifetime:
     """When to repeat a search that has found a child or has failed, if no secondary object changes before."""
     deleted_anchors: frozenset[str] = frozenset()
     """The UIDs of the anchors that were last deleted, which the cache may still have."""
-
-
-type AddedMarks = Sequence[tuple[str, tuple[str, ...]]]
-"""The keys that opkit adds to the labels and to the annotations of a manifest."""
-
-type Verdict = tuple[int, AddedMarks]
-"""The hash of all inputs of a comparison, and the marks of the manifest."""
 
 
 class Relabeled(NamedTuple):
@@ -66,8 +59,6 @@ class ChildrenState:
     """By API version and kind: the resource that `sync` has last discovered."""
     synced: dict[int, None] = dataclasses.field(default_factory=bounded)
     """The hashed UIDs of the children that this process has listed, and that another operator may list too."""
-    verdicts: dict[str, Verdict] = dataclasses.field(default_factory=bounded)
-    """By UID: the last comparison of each child that has found no change."""
     given_origin: dict[str, None] = dataclasses.field(default_factory=bounded)
     """The UIDs of the existing children to which `cluster.apply` has added `opkit/origin`."""
     relabeled: dict[str, dict[str, Relabeled]] = dataclasses.field(default_factory=bounded)
@@ -83,7 +74,6 @@ class ChildrenState:
         self.applies.forget(name_key(resource, raw["metadata"]), uid)
         self.reports.forget(uid)
         self.synced.pop(hash(uid), None)
-        self.verdicts.pop(uid, None)
         self.given_origin.pop(uid, None)
         for key in [key for key in self.postponed if uid in key]:
             del self.postponed[key]

@@ -34,7 +34,6 @@ def test_deleted_children_leave_no_records(registry, event_injector, selector, d
     op = event_injector(registry)
     app = op.add("apps", "a", spec={"child": "first"})
     op.settle()
-    op.trigger(app)  # a child gets a record in its first comparison
     before = count_records(op)
     for name in ("second", "third"):
         if deleted_by == "the handler":
@@ -44,6 +43,5 @@ def test_deleted_children_leave_no_records(registry, event_injector, selector, d
             op.settle()
             app = op.add("apps", "a", spec={"child": name})
         op.settle()
-    op.trigger(app)
     assert [child.name for child in op.list("configmaps")] == ["third", "third"]
     assert count_records(op) <= before
