@@ -15,7 +15,7 @@ lazy import difflib
 import click
 
 from opkit._cli.collector import collect_rarely as collect_rarely
-from opkit._cli.collector import permanent_objects
+from opkit._cli.collector import long_lived_objects
 from opkit._cli.output import WHOLE_PROCESS, echo
 lazy from opkit import _kopf_version as kopf_version
 lazy from opkit.errors import StartupError
@@ -51,7 +51,7 @@ class _Commands(click.Group):
         if cmd_name not in _COMMANDS:
             return None
         name = cmd_name.replace("-", "_")
-        with permanent_objects():
+        with long_lived_objects():
             command: click.Command = getattr(importlib.import_module(f"opkit._cli.{name}"), name)
         return command
 

@@ -20,9 +20,9 @@ def collect_rarely() -> None:
 
 
 @contextlib.contextmanager
-def permanent_objects() -> Iterator[None]:
+def long_lived_objects() -> Iterator[None]:
     """
-    Pause the collector during a block of imports, and exempt all objects that then exist from later collections.
+    Pause the collector during a block of imports, and move all objects that then exist to its oldest generation.
 
     It does nothing if another program has called the command.
     """
@@ -30,11 +30,14 @@ def permanent_objects() -> Iterator[None]:
         yield
         return
     was_enabled = gc.isenabled()
-    gc.collect(1)  # the garbage of a handler module would stay forever
+    gc.collect(1)  # the garbage of a handler module would otherwise wait for a full collection
     gc.disable()
     try:
         yield
     finally:
+        # This moves them without a scan. If they stayed frozen, cycles would not be finalized at exit, and a file that
+        # a handler module has opened could lose its buffer.
         gc.freeze()
+        gc.unfreeze()
         if was_enabled:
             gc.enable()

@@ -12,7 +12,7 @@ from typing import Any
 
 import click
 
-from opkit._cli.collector import permanent_objects
+from opkit._cli.collector import long_lived_objects
 from opkit._cli.connection_options import chosen_cluster
 from opkit._cli.logs import LogFormat, configure, show_kopf_logs, use_log_lock
 from opkit._cli.output import report_errors
@@ -353,7 +353,7 @@ async def _run(operator: Operator, idle: IdleWatch | None, signals: Signals, ser
     async with contextlib.AsyncExitStack() as stack:
         stack.enter_context(signals.handling(loop))
         # Importing kopf can take seconds, which the watchdog and the probes would report as a blocked loop.
-        with permanent_objects():
+        with long_lived_objects():
             import_library("opkit._client.remote")
         # Start the watchdog first, since startup handlers can block the loop too.
         stack.enter_context(Watchdog(loop, shutdown_timeout=signals.time_left, give_up=signals.give_up))

@@ -10,7 +10,7 @@ from typing import Any
 import click
 import msgspec
 
-from opkit._cli.collector import permanent_objects
+from opkit._cli.collector import long_lived_objects
 from opkit._cli.connection_options import embedded_environment
 from opkit._cli.output import report_errors
 from opkit._logging import get_logger
@@ -67,7 +67,7 @@ class ClusterOptions(msgspec.Struct, frozen=True, kw_only=True):
         imported. The files of --apply are read too, so that an invalid one is reported before those slow imports.
         """
         command = click.get_current_context()
-        with permanent_objects():  # this imports the server
+        with long_lived_objects():  # this imports the server
             reservation = command.with_resource(reserve())
         command.with_resource(embedded_environment(reservation.kubeconfig))
         with report_errors():

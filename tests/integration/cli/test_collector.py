@@ -16,6 +16,11 @@ class Node:
         self.itself = self
 
 print("enabled during the import:", gc.isenabled())
+class Resource(Node):
+    def __del__(self):
+        print("finalized at exit")
+
+kept_until_exit = Resource()
 dropped_by_the_module = weakref.ref(Node())
 
 @opkit.startup()
@@ -37,6 +42,7 @@ def test_the_cycles_of_handlers_are_collected(tmp_path):
     assert done.returncode == 0, done.stderr
     assert "enabled during the import: True" in done.stdout
     assert "left: None None" in done.stdout
+    assert "finalized at exit" in done.stdout
 
 
 @pytest.mark.parametrize("command", _COMMANDS)
