@@ -4,6 +4,8 @@ import json
 
 import pytest
 
+# pytester unloads the modules that a session imports, but `opkit.testing` would keep their classes.
+from opkit.testing import FakeEventInjector, ReplicaGroup  # noqa: F401
 from tests.support.internals import permissive_crd
 
 pytest_plugins = ["pytester"]
