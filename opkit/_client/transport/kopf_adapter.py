@@ -21,26 +21,28 @@ import urllib.parse
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection, Coroutine, Iterable, Iterator, Mapping
 from typing import Any, NamedTuple, Protocol, cast
 
-import kopf
-from kopf._cogs.aiokits import aioenums, aiotoggles
-from kopf._cogs.clients import api, auth, errors, patching, watching
-from kopf._cogs.structs import credentials, references
-from kopf._core.actions import execution, invocation, progression
-from kopf._core.engines import activities, indexing, posting
-from kopf._core.intents import causes, handlers, registries
-from kopf._core.reactor import inventory, orchestration, processing
+lazy import kopf
+lazy from kopf._cogs.aiokits import aioenums, aiotoggles
+lazy from kopf._cogs.clients import api, auth, errors, patching, watching
+lazy from kopf._cogs.structs import credentials, references
+lazy from kopf._core.actions import execution, invocation, progression
+lazy from kopf._core.engines import activities, indexing, posting
+lazy from kopf._core.intents import causes, handlers, registries
+lazy from kopf._core.reactor import inventory, orchestration, processing
 
 from opkit._client.transport.http import Response
 from opkit._client.transport.kopf_watch_session import Send, WatchSession
 from opkit._core.api.protocol import Batch, WatchEvent, WatchScope
 from opkit._core.api.resource import ResourceSelector, path_segment
 from opkit._core.timing.clock import time_of_day
+from opkit._lazy_imports import import_kopf
 from opkit._logging import get_logger, guard_library_loggers
 from opkit._redaction.text import redact
 from opkit.errors import ApiError, CredentialsError, Unreachable, describe_for_users, is_for_users
 
 logger = get_logger("opkit.cluster")
-guard_library_loggers()  # kopf may be imported after the operator was created
+
+import_kopf()  # before any of its names is used
 
 _EVENT_TYPES = frozenset({"ADDED", "MODIFIED", "DELETED", "BOOKMARK"})
 
@@ -147,11 +149,13 @@ async def authenticate(registry: kopf.OperatorRegistry | None, settings: kopf.Op
 
     Raises `CredentialsError`.
     """
+    if registry is None:
+        registry = await asyncio.to_thread(registries.SmartOperatorRegistry)  # it imports the client libraries
     try:
         results = await activities.run_activity(
             lifecycle=kopf.lifecycles.all_at_once,
             settings=settings or kopf.OperatorSettings(),
-            registry=registries.SmartOperatorRegistry() if registry is None else registry,
+            registry=registry,
             activity=causes.Activity.AUTHENTICATION,
             indices=indexing.OperatorIndexers().indices,
             memo=cast(Any, kopf.Memo()),
@@ -250,11 +254,15 @@ async def invoke(function: Callable[..., Any], settings: kopf.OperatorSettings, 
     return await invocation.invoke(function, settings=settings, kwargsrc=source, kwargs=arguments)
 
 
-class _Indexers(indexing.OperatorIndexers):
-    """Keep each index when kopf starts again, because startup handlers may have references to it."""
+def _new_indexers() -> indexing.OperatorIndexers:
+    # At module level, the base class would make every operator import kopf's handlers and registries.
+    class Indexers(indexing.OperatorIndexers):
+        """Keep each index when kopf starts again, because startup handlers may have references to it."""
 
-    def ensure(self, found: Iterable[handlers.IndexingHandler], /) -> None:
-        super().ensure([one for one in found if one.id not in self])
+        def ensure(self, found: Iterable[handlers.IndexingHandler], /) -> None:
+            super().ensure([one for one in found if one.id not in self])
+
+    return Indexers()
 
 
 class Shared:
@@ -263,7 +271,7 @@ class Shared:
     def __init__(self, settings: kopf.OperatorSettings, memo: object) -> None:
         self.settings = settings
         self.memo: Any = memo
-        self.indexers = _Indexers()
+        self.indexers = _new_indexers()
 
     def add_indices(self, found: Iterable[Registered]) -> None:
         self.indexers.ensure(one.handler for one in found if one.kind == "index")
@@ -617,3 +625,6 @@ def virtual_time(
         yield
     finally:
         times._get_basetime, waiter.wait = before
+
+
+guard_library_loggers()  # last, because the statements above import the parts of kopf that every operator uses

@@ -9,7 +9,7 @@ import inspect
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
-import kopf
+lazy import kopf
 
 from opkit._client.auth.connection_info import Infos
 from opkit._client.auth.credential_cache import LoadedCredentials

@@ -7,7 +7,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable
 from typing import Self, cast
 
 import aiohttp
-import kopf
+lazy import kopf
 
 from opkit._client.transport.http import Response
 from opkit._client.transport.responses import error_message

@@ -31,9 +31,11 @@ async def keep(name, cluster):
 """
 
 LIBRARIES = {
+    "aiohttp.web",
     "asyncpg",
     "jsonpatch",
     "kubernetes",
+    "kubernetes_asyncio",
     "multiprocessing",
     "prometheus_client",
     "pydantic",
@@ -43,8 +45,7 @@ LIBRARIES = {
     "redis",
 }
 
-# kopf imports the client libraries if they are installed; `kubernetes` imports the last two.
-IMPORTED_BY_KOPF = {"jsonpatch", "kubernetes", "pykube", "multiprocessing", "pydantic"}
+IMPORTED_BY_KOPF = {"jsonpatch"}
 
 # Each entry includes its submodules.
 OPTIONAL_MODULES = {
@@ -130,7 +131,7 @@ def loaded_by_run(handlers):
 def test_check_imports_no_runtime_or_client(handlers):
     result = subprocess.run(command("check", "handlers.py"), cwd=handlers, check=True, capture_output=True, text=True)
     unwanted = LIBRARIES | OPTIONAL_MODULES | {"aiohttp", "asyncio", "kopf", "opkit._runtime", "yaml"}
-    unwanted -= {"opkit._apiserver", "opkit._generate.image", "opkit._generate.rbac"}  # for the kinds and the project
+    unwanted -= {"opkit._generate.image", "opkit._generate.rbac"}  # for the project
     assert sorted(loaded(result.stderr) & unwanted) == []
 
 
