@@ -355,6 +355,7 @@ async def _run(operator: Operator, idle: IdleWatch | None, signals: Signals, ser
         # Importing kopf can take seconds, which the watchdog and the probes would report as a blocked loop.
         with long_lived_objects():
             import_library("opkit._client.remote")
+            import_library("aiohttp.web")  # for `opkit status`; later, a handler's html.py would get in its way
         # Start the watchdog first, since startup handlers can block the loop too.
         stack.enter_context(Watchdog(loop, shutdown_timeout=signals.time_left, give_up=signals.give_up))
         # Serve from before startup until after shutdown, so that probes and the final scrape succeed.

@@ -13,6 +13,7 @@ import time
 import pytest
 import yaml
 
+from opkit.testing import EmbeddedCluster
 from tests.support.internals import free_port
 
 HANDLERS = """
@@ -550,6 +551,24 @@ def test_status_and_explain_find_a_local_operator(folder, monkeypatch):
         assert process.wait(20) == 0
     assert run(folder, "status").returncode == 1
     assert not list(folder.glob("opkit-*/*.sock"))
+
+
+@pytest.mark.full
+def test_status_works_beside_files_with_the_names_of_standard_modules(folder, monkeypatch):
+    for name in ("XDG_RUNTIME_DIR", "TMPDIR"):
+        monkeypatch.setenv(name, str(folder))
+    project = folder / "project"
+    project.mkdir()
+    (project / "handlers.py").write_text(f"from html import OWN\n{(folder / 'handlers.py').read_text()}")
+    for name in ("html", "argparse"):
+        (project / f"{name}.py").write_text("OWN = 1")
+    with (
+        EmbeddedCluster([folder / "manifests.yaml"]) as cluster,
+        started(folder, "run", "project/handlers.py", "--kubeconfig", str(cluster.kubeconfig)),
+    ):
+        wait_for(folder, "succeeded")
+        status = run(folder, "status")
+        assert status.returncode == 0 and " is ready" in status.stdout, status.stderr
 
 
 HANGING = {

@@ -31,7 +31,6 @@ async def keep(name, cluster):
 """
 
 LIBRARIES = {
-    "aiohttp.web",
     "asyncpg",
     "jsonpatch",
     "kubernetes",
