@@ -217,6 +217,8 @@ async def apply(
     handled = call if isinstance(call, ObjectCall) else None
     if resource.kind_key == ("", "secrets"):
         encode_string_data(manifest)
+    if compared is None:
+        await call.writer.read_if_unrelated(resource, name, namespace)
     lacked_origin = False
     if ownership is not None and ownership.options.group is None:
         if not manager and handled is not None and meta["ownerReferences"] == [owner_reference(handled.raw)]:

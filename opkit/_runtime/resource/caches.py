@@ -53,6 +53,13 @@ class Caches:
         stores = [store for store in self.stores.values() if store.find(name, namespace, whole=True) is None]
         return [raw for store in stores if (raw := store.find(name, namespace)) is not None]
 
+    def unrelated_body(self, name: str, namespace: str | None) -> Raw | None:
+        """Return the metadata of an object that no cache has whole, because it is no child."""
+        for store in self.stores.values():
+            if store.unrelated and store.names().get((namespace, name)) in store.unrelated:
+                return None if self.bodies(name, namespace) else store.find(name, namespace)
+        return None
+
     def begin_write(self, name: str, namespace: str | None) -> None:
         informers = list(self.informers.values())  # one that is added during the write must not get `end_write`
         self._writing.setdefault((namespace, name), []).append(informers)
@@ -115,6 +122,9 @@ class WatchedVersions:
 
     def partial_bodies(self, name: str, namespace: str | None) -> Sequence[Raw]:
         return [raw for member in self._members for raw in member.partial_bodies(name, namespace)]
+
+    def unrelated_body(self, name: str, namespace: str | None) -> Raw | None:
+        return next(filter(None, (member.unrelated_body(name, namespace) for member in self._members)), None)
 
     def begin_write(self, name: str, namespace: str | None) -> None:
         for member in self._members:

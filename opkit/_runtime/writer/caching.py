@@ -35,6 +35,9 @@ class WatchedResource(Protocol):
     def partial_bodies(self, name: str, namespace: str | None) -> Sequence[Raw]:
         """Return the newest body with this name from each of the resource's metadata-only caches."""
 
+    def unrelated_body(self, name: str, namespace: str | None) -> Raw | None:
+        """Return the metadata of an object that no cache has whole, because it is no child (rule 13.12)."""
+
     def begin_write(self, name: str, namespace: str | None) -> None: ...
 
     def end_write(
@@ -159,4 +162,6 @@ class Caching(msgspec.Struct, eq=False):
             return False
         if known or not (partial := watched.partial_bodies(name, write.namespace)):
             return True
+        if watched.unrelated_body(name, write.namespace) is not None:
+            return False  # `Writer.read_if_unrelated` has failed
         return is_ours_by_metadata(exchange.sent, partial, response, exchange.manager, exchange.written_by)

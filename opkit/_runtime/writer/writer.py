@@ -18,7 +18,7 @@ import msgspec
 from opkit._client.transport.retries import has_unknown_outcome, is_unparsable, own_conflict
 from opkit._core.api.body import Raw, identity, metadata, reference
 from opkit._core.api.patches import value_at, would_change
-from opkit._core.api.protocol import ApiRequest, ClusterApi, PatchType, Propagation
+from opkit._core.api.protocol import ApiRequest, ClusterApi, PatchType, Propagation, optional_request
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.api.secret_errors import redact_marked
 from opkit._leaderelection.leader_state import LeaderState, Period
@@ -219,6 +219,9 @@ class Writer:
         """
         watched = self._watched(resource)
         bodies = watched.bodies(name, namespace) if watched is not None else ()
+        if watched is not None and not bodies and subresource in CACHED_SUBRESOURCES:
+            await self.read_if_unrelated(resource, name, namespace)
+            bodies = watched.bodies(name, namespace)
         if target is not None and watched is not None and bodies and not (len(bodies) == 1 and bodies[0] is target):
             cached, bodies = await self._cached_target(resource, target, watched, bodies)
             target = newest_of(cached, target)
@@ -359,6 +362,17 @@ class Writer:
             watched.end_write(name, namespace, found, written_by=None, created=False)
         return found
 
+    async def read_if_unrelated(self, resource: Resource, name: str, namespace: str | None) -> None:
+        """
+        Before a write, cache the whole of an object that is no child (rule 13.12).
+
+        Only that shows whether a patch can be skipped, and whether a response has another client's change too.
+        """
+        watched = self._watched(resource)
+        if watched is not None and (cached := watched.unrelated_body(name, namespace)) is not None:
+            with contextlib.suppress(ApiError), optional_request():  # the write is then sent, and may cause a run
+                await self.refresh(resource, cached)
+
     def require_read(self, resource: Resource, raw: Raw) -> None:
         """Have an object read before its next run, unless the response to a write shows its state first."""
         if (watched := self._watched(resource)) is not None:
@@ -422,6 +436,7 @@ class Writer:
         manager: str | None = None,
     ) -> Raw:
         """Replace an object. Raises `Conflict` if it has changed since the body was read."""
+        await self.read_if_unrelated(resource, name, namespace)
         with self.sending(Write("replace", resource, name, namespace, None, body), written_by, manager) as exchange:
             exchange.response = await self.server.replace(resource, name, namespace, body, manager=manager)
         return exchange.response

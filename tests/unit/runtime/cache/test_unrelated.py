@@ -1,5 +1,7 @@
 """Test that a watch in `owns=` caches only the metadata of other objects, and that no handler can tell."""
 
+import asyncio
+
 import pytest
 
 import opkit
@@ -204,7 +206,7 @@ def test_patch_of_an_unrelated_object_is_not_compared_with_its_metadata(registry
     assert op.get(X).get("data") == data
 
 
-def test_only_the_first_patch_that_changes_nothing_is_sent(registry, event_injector):
+def test_a_patch_that_changes_nothing_is_skipped(registry, event_injector):
     results = []
 
     @opkit.reconcile(*APPS, owns=["configmaps"], registry=registry)
@@ -221,7 +223,49 @@ def test_only_the_first_patch_that_changes_nothing_is_sent(registry, event_injec
         op.trigger(app)
     op.settle()
     assert results == [DATA] * 3
-    assert op.metric("opkit_writes_total", resource="configmaps", verb="patch", result="sent") == 1
+    assert not op.writes()
+
+
+@pytest.mark.parametrize("read_fails", [False, True])
+def test_a_change_during_a_patch_that_changes_nothing_causes_a_run(registry, event_injector, read_fails):
+    seen = []
+
+    @opkit.references(opkit.watch("configmaps", metadata_only=True), of=APPS, registry=registry)
+    def source():
+        return "x"
+
+    @opkit.reconcile(*APPS, owns=["configmaps"], registry=registry)
+    async def reconcile(cluster):
+        seen.append((await cluster.get(*X))["data"])
+        await asyncio.sleep(5)
+        await cluster.patch(*X, None, {"metadata": {"labels": {"used": "true"}}})
+
+    op = event_injector(registry)
+    op.add(*X, data=DATA | {"old": "value"})
+    op.add("apps", "a")
+    op.advance(60)
+    op.restart()
+    op.advance(2)
+    op.watch("configmaps").hold()
+    op.modify(X, {"data": {"old": None}})  # unlike a new value, a removal leaves no trace in managedFields
+    if read_fails:
+        op.fail("get", "configmaps", 400)
+    op.advance(4)
+    op.watch("configmaps").release()
+    op.advance(60)
+    assert seen[-1] == DATA
+
+
+def test_adopting_an_object_with_a_long_annotation_takes_one_run(registry, event_injector):
+    @opkit.reconcile(*APPS, owns=["configmaps"], registry=registry)
+    async def reconcile(cluster):
+        await cluster.sync([config_map(data=DATA)], adopt=True)
+
+    op = event_injector(registry)
+    op.add(*X, annotations={"note": "x" * 2000})
+    op.add("apps", "a")
+    op.settle()
+    assert [call.outcome for call in op.calls()] == ["success"]
 
 
 @pytest.mark.parametrize("adopt", [False, True])

@@ -578,9 +578,7 @@ def test_a_patch_is_sent_if_the_run_has_read_a_newer_state(event_injector, regis
         cluster.patch("configmaps", "c", None, {"data": {"x": "good"}})
 
     op = event_injector(registry)
-    app = op.add("apps", "a")
-    owner = {"apiVersion": "example.com/v1", "kind": op.get(app)["kind"], "name": "a", "uid": op.get(app).uid}
-    config = op.add("configmaps", "c", data={"x": "good"}, metadata={"ownerReferences": [owner]})
+    config, app = op.add("configmaps", "c", data={"x": "good"}), op.add("apps", "a")
     op.drain()
     assert not op.writes()
     op.watch("configmaps").hold()

@@ -74,6 +74,9 @@ class Harness(Observer):
     def bodies(self, name, namespace):
         return [body for body in self.shown if (body["metadata"]["name"], namespace) == (name, "ns")]
 
+    def unrelated_body(self, name, namespace):
+        return None
+
     def partial_bodies(self, name, namespace):
         return []
 
