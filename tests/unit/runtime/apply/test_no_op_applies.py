@@ -687,7 +687,7 @@ def test_a_deleted_child_leaves_no_data_behind(scene):
     op = scene.start(deployment())
     store = op._process.operator._internals.resource("deployments").stores
     assert scene.applies() == 0
-    assert [cache.statistics().applied_fields for cache in store.values()] == [1]
+    assert [cache.statistics().applied_fields for cache in store.values()] == [2]  # its fields and its verdict
     op.delete(APP)
     op.drain()
     assert [one.statistics().applied_fields for one in store.values()] == [0]
