@@ -28,7 +28,7 @@ class Stage:
     def place(self, path):
         """Map a container path to a local one. Virtual environments cannot be moved, so all stages share one."""
         path = Path(self.home, path)
-        root = self.folder.parent if path.parts[1] == "venv" else self.folder
+        root = self.folder.parent if path.is_relative_to("/venv") else self.folder
         return root / path.relative_to("/")
 
     def word(self, word):
