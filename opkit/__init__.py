@@ -61,6 +61,7 @@ lazy from opkit._registry.decorators import (
     secondary,
     shutdown,
     startup,
+    task,
     use_defaults,
 )
 lazy from opkit._registry.plan.plan import Plan
@@ -70,7 +71,7 @@ lazy from opkit._runtime.handlers.blocking_cluster import BlockingCluster
 lazy from opkit._runtime.handlers.cluster import Cluster
 lazy from opkit._runtime.handlers.external import BlockingExternal, External
 lazy from opkit._runtime.handlers.patch import Patch
-lazy from opkit._runtime.handlers.values import Event, Memo, Requeue, Secondary, Stopping, UserInfo
+lazy from opkit._runtime.handlers.values import Event, Memo, Requeue, Secondary, Stopping, TaskTrigger, UserInfo
 lazy from opkit._runtime.operator import Operator, OperatorStatistics, Pending
 lazy from opkit.errors import (
     AlreadyExists,
@@ -162,6 +163,7 @@ __all__ = [
     "Shards",
     "StartupError",
     "Stopping",
+    "TaskTrigger",
     "TemporaryError",
     "Throttled",
     "TooManyRequests",
@@ -196,6 +198,7 @@ __all__ = [
     "shutdown",
     "startup",
     "success",
+    "task",
     "use_defaults",
     "validate",
     "watch",

@@ -32,6 +32,7 @@ def of(
     """
     served = store.resources()
     answered = lookups.selectors if lookups is not None else {}
+    selectors = [name for one in selectors for name in one.expand(served, before.claims if before is not None else {})]
     claims = {}
     for selector in dict.fromkeys([*selectors, *answered.values()]):
         last = before.claims.get(selector) if before is not None else None

@@ -29,8 +29,9 @@ from opkit._generate.kinds import Kinds, kinds_in_files
 from opkit._registry.loader.source_files import default_handlers_file
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.resource_names import singular_of
+from opkit._registry.plan.unsupported import needing_one_leader
 from opkit._registry.registry import Registry
-from opkit.errors import OpkitError
+from opkit.errors import OpkitError, RegistrationError
 lazy from opkit._generate.image.opkit_source import OpkitSource
 
 Load = Callable[[Sequence[str], Sequence[str]], Registry]
@@ -116,7 +117,9 @@ def _installation(plan: Plan, handlers: tuple[str, ...], given: dict[Option, Any
     if name is None:
         raise click.UsageError("no handler names a resource after which the operator could be named; pass --name")
     mode = _election_mode(given[table.LEADER_ELECTION], given[table.LEASE])
-    has_only_webhooks = plan.has_webhooks and not plan.resources and not plan.kopf_handlers
+    if mode is LeaderElectionMode.SHARDED and (problems := list(needing_one_leader(plan, "shards"))):
+        raise RegistrationError(problems)
+    has_only_webhooks = plan.has_only_webhooks
     if has_only_webhooks and mode not in (None, LeaderElectionMode.NONE):
         click.echo("leader election is omitted, because all replicas serve the webhooks", err=True)
         mode = None
@@ -235,6 +238,7 @@ def _default_name(plan: Plan) -> str | None:
     # Indexes and event handlers are usually for secondary resources.
     hosted = sorted(plan.kopf_handlers, key=lambda one: one.kind in ("index", "event"))
     named = [*(one.resource for one in plan.resources), *(one.resource for one in hosted if one.resource)]
-    names = [*(one.name for one in named), *(one.plural for one in plan.conversions)]
+    names = [*(one.name for one in named if not one.is_wildcard), *(one.plural for one in plan.conversions)]
     names += [one.resource.name for one in plan.webhooks]
+    names += [str(one.group).partition(".")[0] for one in named if one.is_wildcard]
     return f"{singular_of(names[0].lower())}-operator" if names else None

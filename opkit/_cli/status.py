@@ -40,6 +40,8 @@ def status_sections(found: dict[str, Any]) -> Iterator[str]:
     yield "\n".join(_headline(found["operator"]))
     if found["controllers"]:
         yield table([_HEAD, *map(_controller, found["controllers"])])
+    if tasks := found.get("tasks"):
+        yield table([_TASKS, *map(_task, tasks)])
     if found["running"]:
         now = datetime.datetime.fromisoformat(found["operator"]["time"])
         rows = [_run(one, now) for one in sorted(found["running"], key=lambda one: str(one["since"]))]
@@ -123,6 +125,7 @@ def _listed(title: str, rows: Sequence[Sequence[str]]) -> str:
     return f"{title}\n{table(rows[: _SHOWN + 1])}" + (f"\nand {more} more" if more > 0 else "")
 
 
+_TASKS = ("TASK", "STATE", "FAILURES", "LAST ERROR")
 _RUNNING = ("FOR", "CONTROLLER", "OBJECT", "ATTEMPT", "BECAUSE")
 
 
@@ -188,6 +191,10 @@ def _watch_problems(streams: Sequence[dict[str, Any]]) -> Iterator[str]:
                 f"The watch on {one['stream']} has had no event or bookmark for "
                 f"{duration(one['silent_for'])}; the cache may be stale."
             )
+
+
+def _task(task: dict[str, Any]) -> tuple[str, ...]:
+    return task["task"], task["state"], str(task["failures"]), one_line(task["message"])
 
 
 def _poll_problems(polls: dict[str, str]) -> Iterator[str]:

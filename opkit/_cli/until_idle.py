@@ -189,6 +189,9 @@ class IdleWatch:
         if (kopf := self._operator._internals.kopf) is not None and not self.problems:
             self.problems += [f"{one} has failed: see the log" for one in kopf.unsynced(ever=True)]
             self.problems += [f"{one}: see the log" for one in kopf.pending() if one.waiting_for is not None]
+        for task in self._operator._internals.tasks:
+            if task.state == "failing":
+                self.problems.append(f"the task {task.name} is failing: {task.error}")
         for name, why in self._operator.statistics().failing.items():
             self.problems.append(f"{name} is failing: {why}" if why else f"{name} is failing")
 

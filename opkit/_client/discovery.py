@@ -404,8 +404,10 @@ class Discovery:
                 delay, scanned = next(rescan_delays, None), _now()
                 while True:  # a lookup needs another topology, but no rescan
                     answered = scans.answered()
-                    claims = await self._resolve_watchable(selectors.union(answered.values()), selectors)
-                    if not crds_known.is_set() and not claims.keys() >= selectors.union(answered.values()):
+                    wanted = selectors.union(answered.values())
+                    names = {name for one in wanted for name in one.expand(self._candidates(one), self._claims)}
+                    claims = await self._resolve_watchable(names, selectors)
+                    if not crds_known.is_set() and not claims.keys() >= names:
                         # Only the CRDs show whether a kind that discovery omits has no objects.
                         await self._wait([crds_known], watchers, DISCOVERY_TIMEOUT)
                         crds_known.set()
@@ -413,7 +415,6 @@ class Discovery:
                     if (current := self._current(claims, selectors, answered, namespaces, complete)) != last:
                         last = current
                         yield current
-                    wanted = selectors.union(answered.values())
                     wait = delay or (_RESCAN_DELAYS[-1] if self._must_poll(wanted) else None)
                     await self._wait([changed, scans.updated], watchers, wait and max(0.0, scanned + wait - _now()))
                     if changed.is_set() or not scans.updated.is_set():
@@ -450,7 +451,8 @@ class Discovery:
         failed, disabled = self._failing_groups(), self._disabled.values()
         missing = (one for one in answered.values() if one not in claims)
         errors = {one: lookup_error(one, self._candidates(one), failed & {one.group}, disabled) for one in missing}
-        reasons = self._unresolved(one for one in named.union(claims) if claims.get(one) not in self._candidates(one))
+        omitted = [one for one in named.union(claims) if claims.get(one) not in self._candidates(one)]
+        reasons = self._unresolved(one for one in omitted if not one.is_wildcard)
         return Topology.of(claims, namespaces, reasons, answered, errors, complete_patterns)
 
     def _unresolved(self, selectors: Iterable[ResourceSelector]) -> dict[ResourceSelector, str]:
@@ -482,7 +484,7 @@ class Discovery:
 
     def _must_poll(self, selectors: Iterable[ResourceSelector]) -> bool:
         """Return whether a needed resource may appear or change without a watch event for its CRD."""
-        if any(one not in self._claims for one in selectors):
+        if any(one not in self._claims and not one.is_wildcard for one in selectors):
             return True
         groups = self._groups_of(selectors)
         # The group of a CRD always contains a dot.

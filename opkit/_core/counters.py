@@ -1,8 +1,8 @@
 """
 Count runtime activity since the process started, for metrics, `opkit status` and tests.
 
-Counters outlive the components that update them, so recreating a CRD or restarting a watch does not reset them. No
-runtime decision depends on them.
+Counters outlive the components that update them, so recreating a CRD or restarting a watch does not reset them. Only
+those of a wildcard's kind end with its CRD. No runtime decision depends on them.
 """
 
 import collections
@@ -274,3 +274,8 @@ class Counters:
         if (stats := self.resources.get(name)) is None:
             stats = self.resources[name] = ResourceCounters()
         return stats
+
+    def forget_resource(self, name: str) -> None:
+        self.resources.pop(name, None)
+        for key in [key for key in self.writes if key[0] == name]:
+            del self.writes[key]

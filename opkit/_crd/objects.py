@@ -540,10 +540,10 @@ def resource_args_of(cls: type) -> tuple[str, ...]:
     return cls.__opkit_resource__
 
 
-def selector_of(parts: tuple[Any, ...]) -> ResourceSelector:
+def selector_of(parts: tuple[Any, ...], *, allows_wildcard: bool = False) -> ResourceSelector:
     """Parse the strings, or the one `ResourceClass`, that name a resource. Raises `TypeError`."""
     is_class = len(parts) == 1 and isinstance(parts[0], type)
-    return _selector_of_class(parts[0]) if is_class else ResourceSelector.parse(*parts)
+    return _selector_of_class(parts[0]) if is_class else ResourceSelector.parse(*parts, allows_wildcard=allows_wildcard)
 
 
 @cached_by_type

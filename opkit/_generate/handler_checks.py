@@ -59,7 +59,8 @@ def _watches(plan: Plan) -> Iterator[tuple[Handler | KopfHandler, str, ResourceS
     """Yield each watched resource with its handler, and the effect on the handler if there is no such resource."""
     for resource in plan.resources:
         for controller in resource.controllers:
-            yield controller.reconcile, _NEVER, resource.resource
+            if not resource.resource.is_wildcard:
+                yield controller.reconcile, _NEVER, resource.resource
             yield from ((controller.reconcile, f"can't own {one}", one) for one in controller.owns)
         yield from ((one.mapper, _NEVER, one.resource) for one in resource.secondaries)
         for one in (*resource.references, *resource.chained):
@@ -262,7 +263,7 @@ def _health_problems(plan: Plan, kinds: Kinds) -> Iterator[tuple[Handler, str]]:
         controllers = [controller for controller in resource.controllers if controller.health]
         for controller in controllers:
             texts = list(_handler_problems(controller))
-            if controller is controllers[0]:
+            if controller is controllers[0] and not resource.resource.is_wildcard:
                 texts += _crd_problems(resource.resource, kinds)
             yield from ((controller.reconcile, f"has health=True, but {text}") for text in texts)
 

@@ -102,6 +102,8 @@ class Kinds:
                 return kind
         if (listed := _listed(group, plural)) is not None:
             return listed
+        if plural == "*":
+            return RbacKind(group, plural)
         kind = RbacKind(group, plural, is_known=False, is_external=True)
         self.assumed[kind] = None
         return kind

@@ -34,6 +34,7 @@ from opkit._registry.declarations.declarations import (
     ReferenceDeclaration,
     SecondaryDeclaration,
     SourceLocation,
+    TaskDeclaration,
     calling_frame,
     local_names,
 )
@@ -355,6 +356,27 @@ def poll[F: Callable[..., Any]](
     ```
     """
     return declaring(PollDeclaration, locals())
+
+
+@recording_mistakes
+def task[F: Callable[..., Any]](*, registry: Registry | None = None) -> Callable[[F], F]:
+    """
+    Register a function that runs for as long as this replica leads, such as the consumer of a message queue.
+
+    It starts once the caches are synced, and restarts with backoff after an exception. If it returns, it is done until
+    this replica becomes the leader again. An async task is cancelled, and a plain one must return when `stopping` is
+    set.
+
+    - `registry`: the registry to use.
+
+    ```python
+    @opkit.task()
+    async def consume(memo, trigger: opkit.TaskTrigger):
+        async for message in memo.subscription:
+            trigger("webapps", message.name, message.namespace)
+    ```
+    """
+    return declaring(TaskDeclaration, locals())
 
 
 @recording_mistakes

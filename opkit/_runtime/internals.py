@@ -1,7 +1,7 @@
 """Give the endpoints and the test tools read access to a running operator, outside its public API."""
 
 import os
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.config.switches import Switches
@@ -10,6 +10,7 @@ lazy from opkit._core.counters import Counters
 lazy from opkit._runtime.kopf.host import KopfHost
 lazy from opkit._runtime.manager.manager import Manager
 lazy from opkit._runtime.manager.served_resource import ServedResource
+lazy from opkit._runtime.manager.tasks import LeaderTask
 lazy from opkit._runtime.webhooks.host import WebhookHost
 lazy from opkit._sharedqueue.queue_client import QueueClient
 
@@ -47,6 +48,10 @@ class Internals(Switches):
         """Return the state of each poll handler by name. With `is_public`, an unexpected exception has no text."""
         watches = self.manager.watches if self.manager is not None else None
         return {one.name: one.state(is_public=is_public) for one in watches.pollers()} if watches is not None else {}
+
+    @property
+    def tasks(self) -> Sequence[LeaderTask]:
+        return self.manager.leading.tasks if self.manager is not None else ()
 
     def resource(self, resource: ResourceName) -> ServedResource | None:
         """Return the watched resource with this name. Raises `TypeError` if it is not a valid resource name."""

@@ -300,9 +300,8 @@ class Operator:
         self._clock = clock
         self._random = random_source or random.Random()
         self._observer = Observers(*map(GuardedObserver, observers))
-        counters = Counters(
-            (one.metrics_name, one.reconcile.name) for resource in self.plan.resources for one in resource.controllers
-        )
+        named = [resource for resource in self.plan.resources if not resource.resource.is_wildcard]
+        counters = Counters((one.metrics_name, one.reconcile.name) for plan in named for one in plan.controllers)
         self._internals = Internals(counters)
         self._internals.needs_names = cluster is None
         if self.plan.has_webhooks:
@@ -357,6 +356,7 @@ class Operator:
             webhooks=self._internals.webhooks,
             installation=self._internals.installation,
             switches=self._internals,
+            trigger=self.trigger,
         )
         # Another thread or a signal may have called `stop` before the manager existed.
         if self._stop_called:
@@ -541,7 +541,8 @@ class Operator:
         """Return the primary resources that the cluster does not serve, or `None` before API discovery."""
         if self._watches is None or not self._watches.is_known:
             return None
-        own = [str(one.resource) for one in self.plan.resources if self._watches.find(one.resource) is None]
+        named = [one.resource for one in self.plan.resources if not one.resource.is_wildcard]
+        own = [str(one) for one in named if self._watches.find(one) is None]
         hosted = self._internals.kopf.unserved() if self._internals.kopf is not None else []
         return [*own, *(one for one in hosted if one not in own)]
 

@@ -59,7 +59,7 @@ class Threads:
         """
         Call a function in a thread, with the caller's context. `what` is its display name while it runs.
 
-        Await the future through `asyncio.shield`: a cancelled future would count as done while its thread still runs.
+        Await the future through `asyncio.wait`: a cancelled future would count as done while its thread still runs.
         """
         loop = asyncio.get_running_loop()
         in_context = functools.partial(contextvars.copy_context().run, function)
@@ -80,6 +80,10 @@ class Threads:
     def working(self) -> list[str]:
         """Return the display names of the functions that are running in this pool's threads."""
         return list(self._working.values())
+
+    def running(self, what: str) -> list[asyncio.Future[Any]]:
+        """Return the futures of the running functions that have this display name."""
+        return [future for future, name in self._working.items() if name == what]
 
     async def wait(self, within: float) -> None:
         """Wait up to `within` seconds for the running functions to finish."""
@@ -108,6 +112,12 @@ class Pool:
     def working(self) -> list[str]:
         """Return the display names of the functions that are running in any thread."""
         return [name for threads in (self.handlers, self.activities, self.webhooks) for name in threads.working()]
+
+    def retire(self, kind: tuple[str, str]) -> None:
+        """End the threads of a kind that has no controller any longer."""
+        self.handlers.retire(kind)
+        self.to_thread.retire(kind)
+        self.to_thread.retire((kind, "lookups"))
 
     def close(self) -> None:
         """Shut down all pools without waiting for running functions."""

@@ -170,7 +170,8 @@ class CreatedObjects:
         command = [*_program(), "run", *_without_idle_options(arguments, add_kubeconfig=kubeconfig is None)]
         served = self._store.resources()
         handled = [*(one.resource for one in self._plan.resources), *(one.resource for one in self._plan.kopf_handlers)]
-        primary = [found for one in handled if one is not None for found in one.select(served)]
+        named = [name for one in handled if one is not None for name in one.expand(served, {})]
+        primary = [found for one in named for found in one.select(served)]
         names = dict.fromkeys(one.kind_name for one in (*primary, *(resource for resource, _ in self._created())))
         kubectl = ["kubectl", "--kubeconfig", str(kubeconfig or _KUBECONFIG), "get", ",".join(names) or "crds", "-A"]
         return (

@@ -141,7 +141,7 @@ def check_webhooks(plan: Plan, options: WebhookOptions | None, *, is_embedded: b
     if options is not None or not plan.has_webhooks or is_embedded:
         return
     fix = "add --webhook ADDRESS and --webhook-certs DIR|auto"
-    if not plan.resources and not plan.kopf_handlers:
+    if plan.has_only_webhooks:
         raise click.UsageError(f"the operator has only webhooks, and no address to serve them at: {fix}, or --embedded")
     if (worker := current_worker()) is None or worker.number == 1:
         logger.warning("This process does not serve the operator's webhooks; to serve them, %s.", fix)

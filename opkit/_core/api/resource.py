@@ -5,7 +5,7 @@ import dataclasses
 import functools
 import re
 import urllib.parse
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 
 import msgspec
 
@@ -137,7 +137,8 @@ class ResourceSelector(msgspec.Struct, frozen=True):
     """
     Refer to a resource by name, with an optional group and version.
 
-    `name` is a plural, singular, kind or short name. Without a version, the server's preferred version is used.
+    `name` is a plural, singular, kind or short name, or `*` for every kind of the group. Without a version, the
+    server's preferred version is used.
     """
 
     name: str
@@ -145,7 +146,7 @@ class ResourceSelector(msgspec.Struct, frozen=True):
     version: str | None = None
 
     @classmethod
-    def parse(cls, *args: str) -> ResourceSelector:
+    def parse(cls, *args: str, allows_wildcard: bool = False) -> ResourceSelector:
         """
         Parse the positional arguments of a decorator.
 
@@ -166,7 +167,10 @@ class ResourceSelector(msgspec.Struct, frozen=True):
             selector = cls._of_two(*args)
         else:
             selector = cls._of_one(args[0])
-        _check_syntax(selector)
+        if allows_wildcard and selector.is_wildcard:
+            _check_syntax(copy.replace(selector, name="any"))
+        else:
+            _check_syntax(selector)
         return selector
 
     @classmethod
@@ -192,6 +196,27 @@ class ResourceSelector(msgspec.Struct, frozen=True):
     def __str__(self) -> str:
         return ".".join(part for part in (self.name, self.version, self.group) if part)
 
+    @property
+    def is_wildcard(self) -> bool:
+        """Return whether this stands for every kind of one API group, which can't be the core group."""
+        return self.name == "*" and bool(self.group)
+
+    def narrowed_to(self, resource: Resource) -> ResourceSelector:
+        """Return the name under which a wildcard watches one of its kinds."""
+        return copy.replace(self, name=resource.plural)
+
+    def expand(self, served: Iterable[Resource], claims: Mapping[ResourceSelector, Resource]) -> list[ResourceSelector]:
+        """
+        Return this name, or for a wildcard those of its kinds.
+
+        A kind in the earlier `claims` stays, because discovery also omits kinds whose objects exist.
+        """
+        if not self.is_wildcard:
+            return [self]
+        watchable = [one for one in served if one.verbs >= _WATCHED and self.version in (None, one.version)]
+        claimed = [one for name, one in claims.items() if name == self.narrowed_to(one)]
+        return sorted({self.narrowed_to(one) for one in (*watchable, *claimed) if self.matches_kind(one)}, key=str)
+
     def matches(self, resource: Resource) -> bool:
         """Return whether this selector matches a resource. Use `select` to resolve multiple matches."""
         is_version = resource.preferred if self.version is None else self.version == resource.version
@@ -200,7 +225,9 @@ class ResourceSelector(msgspec.Struct, frozen=True):
     def matches_kind(self, resource: Resource) -> bool:
         """Return whether this selector matches a resource in any of its versions."""
         return (self.group is None or self.group == resource.group) and (
-            self.name in (resource.plural, resource.kind, resource.singular) or self.name in resource.shortcuts
+            self.name in (resource.plural, resource.kind, resource.singular)
+            or self.name in resource.shortcuts
+            or (self.name == "*" and self.is_wildcard)
         )
 
     def select(self, resources: Iterable[Resource]) -> list[Resource]:
@@ -276,7 +303,7 @@ def _check_syntax(selector: ResourceSelector) -> None:
     if "*" in (name, group, version):
         raise InvalidType(
             "the wildcard '*' is not supported: name each resource, as in \"webapps.v1.example.com\". Only owns= and "
-            '@opkit.references accept a plain "*"'
+            '@opkit.references accept a plain "*", and only a primary resource can be a group, as in "*.example.com"'
         )
     if _VERSION.fullmatch(name):
         raise InvalidType(f"{name!r} is a version, not a resource: name its plural, singular or kind")

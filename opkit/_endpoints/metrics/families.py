@@ -405,6 +405,8 @@ ALL = (
         "1 if the last call of this `@opkit.poll` handler failed, otherwise 0.",
         ("poll",),
     ),
+    Family("opkit_task_running", "gauge", "1 while this `@opkit.task` is running, otherwise 0.", ("task",)),
+    Family("opkit_task_failures_total", "counter", "Exceptions after which this `@opkit.task` restarts.", ("task",)),
 )
 
 FAMILIES = {family.name: family for family in ALL}

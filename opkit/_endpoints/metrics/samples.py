@@ -281,6 +281,9 @@ def _process(operator: Operator) -> Iterator[_Reading]:
         yield "opkit_loop_lag_seconds", (), lag_meter.lag()
     for name, state in operator.polls().items():
         yield "opkit_poll_failing", (name,), int(state != "ok")
+    for task in operator._internals.tasks:
+        yield "opkit_task_running", (task.name,), int(task.is_active)
+        yield "opkit_task_failures_total", (task.name,), task.failures
     if reads.total:
         yield "certwatcher_read_certificate_total", (), reads.total
         yield "certwatcher_read_certificate_errors_total", (), reads.errors

@@ -1,4 +1,4 @@
-"""Summarize an operator's controllers, watches and `@opkit.poll` handlers for `/api/v1/overview`."""
+"""Summarize an operator's controllers, watches, polls and tasks for `/api/v1/overview`."""
 
 import asyncio
 import os
@@ -38,18 +38,20 @@ async def overview(operator: Operator, recent: RecentCounters, lag: float) -> di
         for snapshot in snapshots(operator)
         if reads or snapshot.served.resource in watched
     }
+    plans = [plan for one in operator.plan.resources if not one.resource.is_wildcard for plan in one.controllers]
+    plans += [snapshot.controller.plan for snapshot in found.values() if snapshot.served.is_wildcard]
     return {
         "operator": _operator(operator, recent.started_at or 0.0, lag),
         "controllers": [
-            *(
-                _controller(plan, found.get(id(plan)), selected, operator, recent)
-                for resource in operator.plan.resources
-                for plan in resource.controllers
-            ),
+            *(_controller(plan, found.get(id(plan)), selected, operator, recent) for plan in plans),
             *_hosted(operator, recent),
         ],
         "streams": _streams(operator),
         "polls": operator.polls(),
+        "tasks": [
+            {"task": task.name, "state": task.state, "failures": task.failures, "message": task.error}
+            for task in operator._internals.tasks
+        ],
         "undeclared_finalizers": list(_undeclared_finalizers(operator)),
         "loops": [loop for snapshot in found.values() for loop in snapshot.controller.loops.current()],
     }

@@ -3,6 +3,7 @@
 import asyncio
 import collections
 import itertools
+import weakref
 from collections.abc import Sequence
 
 import msgspec
@@ -48,10 +49,8 @@ class RecentCounters:
         """The monotonic time of the first counter snapshot, which counts as the operator's start time."""
         self.running = SharedTask(self._run, "counter snapshots")
         """A context manager that takes snapshots of the counters, and measures the event loop's lag."""
-        kept = int(WINDOW / INTERVAL) + 1
-        self._snapshots: dict[str, collections.deque[_Snapshot]] = collections.defaultdict(
-            lambda: collections.deque(maxlen=kept)
-        )
+        # Weak, because the controllers of a wildcard come and go.
+        self._snapshots = weakref.WeakKeyDictionary[ControllerCounters, collections.deque[_Snapshot]]()
 
     async def _run(self) -> None:
         async with meter.running():
@@ -62,13 +61,14 @@ class RecentCounters:
     def take_snapshot(self, now: float) -> None:
         if self.started_at is None:
             self.started_at = now
-        for name, counters in self._counters.controllers.items():
-            self._snapshots[name].append(_Snapshot(now, counters.errors, tuple(counters.took.counts)))
+        for counters in self._counters.controllers.values():
+            snapshots = self._snapshots.setdefault(counters, collections.deque(maxlen=int(WINDOW / INTERVAL) + 1))
+            snapshots.append(_Snapshot(now, counters.errors, tuple(counters.took.counts)))
 
     def rates(self, counters: ControllerCounters, now: float) -> RecentRates:
         """Return a controller's reconcile rates and duration percentiles over the last five minutes."""
         started_at = self.started_at if self.started_at is not None else now
-        snapshots = self._snapshots.get(counters.name, ())
+        snapshots = self._snapshots.get(counters, ())
         before = next((snapshot for snapshot in snapshots if now - snapshot.at <= WINDOW), None)
         if before is None or now - started_at <= WINDOW:
             before = _Snapshot(started_at, 0, (0,) * len(counters.took.counts))

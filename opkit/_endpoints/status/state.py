@@ -78,6 +78,7 @@ class OperatorStatus:
     async def _overview(self) -> dict[str, Any]:
         found = await overview(self._operator, self._recent, meter.lag())
         found["polls"] = self._operator.settings.ui.shown_polls(found["polls"])
+        found["tasks"] = [self._with_shown_message(one) for one in found["tasks"]]
         return found
 
     async def _failures(self) -> dict[str, Any]:

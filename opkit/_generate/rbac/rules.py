@@ -154,7 +154,8 @@ def missing_rule_messages(usage: Usage, rules: Mapping[RoleScope, Iterable[Rule]
     """Yield a message for each API request of the tests that no RBAC rule allows, with the `opkit.rbac` call to add."""
     rest = {key: set(verbs) for key, verbs in usage.used.items()}
     for rule in itertools.chain.from_iterable(rules.values()):
-        rest.get((rule.group, rule.resource), set()).difference_update(rule.verbs)
+        for key in usage.covered(rule.group, rule.resource):
+            rest[key].difference_update(rule.verbs)
     for (group, resource), verbs in sorted(rest.items()):
         if verbs:
             yield (

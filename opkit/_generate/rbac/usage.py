@@ -1,5 +1,6 @@
 """Read and write the file in which `pytest --opkit-rbac` records API requests as RBAC rules."""
 
+import fnmatch
 import json
 from collections.abc import Iterable, Mapping
 from pathlib import Path
@@ -45,7 +46,12 @@ class Usage:
 
     def verbs(self, kind: RbacKind, subresource: str = "") -> frozenset[str]:
         resource = f"{kind.plural}/{subresource}" if subresource else kind.plural
-        return self.used.get((kind.group, resource), frozenset())
+        keys = [key for key in self.covered(kind.group, resource) if key[1].partition("/")[2] == subresource]
+        return frozenset(verb for key in keys for verb in self.used[key])
+
+    def covered(self, group: str, resource: str) -> list[tuple[str, str]]:
+        """Return the used resources that an RBAC rule's resource stands for. A `*` includes all subresources."""
+        return [key for key in self.used if key[0] == group and fnmatch.fnmatchcase(key[1], resource)]
 
 
 def as_file(used: Iterable[tuple[str, str, str]]) -> str:

@@ -137,6 +137,10 @@ class PollDeclaration(Declaration, frozen=True):
     """Record a function that polls external state."""
 
 
+class TaskDeclaration(Declaration, frozen=True):
+    """Record a function that runs for as long as this replica leads."""
+
+
 class ActivityDeclaration(Declaration, frozen=True, kw_only=True):
     """Record a startup, shutdown, login or probe handler."""
 

@@ -389,6 +389,8 @@ class HandlerRole(enum.Enum):
     REFERENCES = "references function"
     POLL = "poll"
     POLL_EACH = "per-object poll"
+    POLL_OF_WILDCARD = "poll of an API group"
+    TASK = "task"
     ACTIVITY = "startup, shutdown, login or probe handler"
     VALIDATE = "validating webhook"
     MUTATE = "mutating webhook"
@@ -406,7 +408,7 @@ class HandlerRole(enum.Enum):
 
     @property
     def has_object(self) -> bool:
-        return self not in (HandlerRole.POLL, HandlerRole.ACTIVITY)
+        return "body" in self.known
 
     @property
     def is_lenient(self) -> bool:
@@ -434,6 +436,8 @@ _KNOWN = {
     HandlerRole.REFERENCES: names(ArgumentGroup.OBJECT, ArgumentGroup.OPERATOR),
     HandlerRole.POLL: names(ArgumentGroup.OPERATOR, ArgumentGroup.API),
     HandlerRole.POLL_EACH: names(ArgumentGroup.OBJECT, ArgumentGroup.OPERATOR, ArgumentGroup.API),
+    HandlerRole.POLL_OF_WILDCARD: names(ArgumentGroup.OPERATOR, ArgumentGroup.API) | {"resource"},
+    HandlerRole.TASK: names(ArgumentGroup.OPERATOR, ArgumentGroup.API) | {"fencing_token", "trigger"},
     HandlerRole.ACTIVITY: names(ArgumentGroup.OPERATOR),
 }
 

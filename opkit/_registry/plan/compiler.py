@@ -33,6 +33,7 @@ from opkit._registry.declarations.declarations import (
     ReferenceDeclaration,
     ResourceDeclaration,
     SecondaryDeclaration,
+    TaskDeclaration,
 )
 from opkit._registry.declarations.signature import HandlerRole
 from opkit._registry.plan import options, resources
@@ -53,7 +54,7 @@ from opkit._registry.plan.parts import (
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.resource_names import group_of, rbac_name
 from opkit._registry.plan.resources import named, without_primary_watches
-from opkit._registry.plan.shared_queue import find_problems
+from opkit._registry.plan.unsupported import find_problems
 from opkit._registry.plan.webhooks import compile_conversions, compile_webhooks, missing_conversions
 from opkit.errors import Problem, RegistrationError
 
@@ -169,8 +170,9 @@ def _resource(words: tuple[Any, ...]) -> tuple[str, str | None]:
     """Return the plural with its subresource, and the API group, of a name such as `deployments.apps/scale`."""
     if len(words) == 1 and isinstance(words[0], str):
         name, slash, subresource = words[0].partition("/")
-        if _RESOURCE.fullmatch(resource := name.partition(".")[0] + slash + subresource):
-            return resource, ResourceSelector.parse(name).group if "." in name else None
+        resource = name.partition(".")[0] + slash + subresource
+        if _RESOURCE.fullmatch(resource) or (name.startswith("*.") and not slash):
+            return resource, ResourceSelector.parse(name, allows_wildcard=True).group if "." in name else None
     given = repr(words[0]) if len(words) == 1 else f"{len(words)} arguments"
     example = 'opkit.rbac("deployments.apps", verbs=["get"])'
     raise TypeError(f"rbac needs the plural of a resource, as in {example}, not {given}")
@@ -212,10 +214,14 @@ _NOUNS: dict[type[Declaration], str] = {
 # Declarations whose positional arguments have a syntax of their own.
 _NAMED_ELSEWHERE = (ClassDeclaration, ConvertDeclaration)
 
+# Declarations whose positional arguments name a primary resource.
+_NAMING_PRIMARY = (ReconcileDeclaration, DeleteDeclaration, FilterDeclaration, FinalizerDeclaration)
+
 # Declarations that do not depend on a reconcile handler.
 _APART = (
     ReconcileDeclaration,
     ActivityDeclaration,
+    TaskDeclaration,
     ClassDeclaration,
     PermissionDeclaration,
     KopfDeclaration,
@@ -239,10 +245,11 @@ def compile_plan(
     for mistake in mistakes:
         compiler.problems.add(mistake.place, mistake.message)
     plan = compiler.plan()
-    if found := [*compiler.problems, *_index_problems(plan), *find_problems(plan.resources, settings or Settings())]:
+    found = [*compiler.problems, *_index_problems(plan), *_protection_problems(plan)]
+    if found := [*found, *find_problems(plan, settings or Settings())]:
         raise RegistrationError(found)
     # An operator without handlers would start, do nothing, and look healthy.
-    if not (plan.resources or plan.kopf_handlers or plan.has_webhooks):
+    if not (plan.resources or plan.kopf_handlers or plan.has_webhooks or plan.tasks):
         raise RegistrationError([_nothing_to_reconcile(declarations)])
     if found := list(unreconciled_crds(plan)):
         raise RegistrationError(found)
@@ -259,6 +266,17 @@ def _index_problems(plan: Plan) -> Iterator[Problem]:
                 "@opkit.secondary, or rename the parameter if it is meant to be the object"
             )
             yield Problem(handler.file, handler.line, message)
+
+
+def _protection_problems(plan: Plan) -> Iterator[Problem]:
+    """Reject `protect=True` for a wildcard, because only a kind's own controller removes its finalizers."""
+    for resource in (one for one in plan.resources if one.resource.is_wildcard):
+        for function in (one.function for one in (*resource.references, *resource.chained) if one.protect):
+            message = (
+                f'{function.name}() has protect=True, but "{resource.resource}" can\'t protect objects, directly or '
+                "through a chain, because the finalizer of a deleted kind would stay; remove it, or name each kind"
+            )
+            yield Problem(function.file, function.line, message)
 
 
 def _nothing_to_reconcile(declarations: tuple[Declaration, ...]) -> Problem:
@@ -308,6 +326,7 @@ class _Compiler:
             shutdown=self._activities(Activity.SHUTDOWN),
             logins=self._activities(Activity.LOGIN),
             probes=self._probes(),
+            tasks=self._tasks(),
             permissions=self._permissions(),
             definitions=definitions.bodies,
             placeholder_crds=definitions.placeholders,
@@ -358,7 +377,8 @@ class _Compiler:
                 )
                 words = resources.without_watch(declaration.resource) if takes_watch else declaration.resource
                 is_any = isinstance(declaration, ReferenceDeclaration) and resources.is_any(words)
-                named = ANY_KIND if is_any else self.problems.attempt(declaration.place, resources.named, words)
+                parse = resources.primary if isinstance(declaration, _NAMING_PRIMARY) else resources.named
+                named = ANY_KIND if is_any else self.problems.attempt(declaration.place, parse, words)
                 if named is not None:
                     self._named[id(declaration)] = named
 
@@ -395,7 +415,9 @@ class _Compiler:
     def _primary(self, declaration: Declaration) -> ResourceSelector | None:
         """Return the resource in a declaration's `of=`, or else the one that it names."""
         if isinstance(declaration, (SecondaryDeclaration, ReferenceDeclaration, PollDeclaration)):
-            return self.problems.attempt(declaration.place, options.resource, declaration.of, "of")
+            return self.problems.attempt(
+                declaration.place, options.resource, declaration.of, "of", allows_wildcard=True
+            )
         return self._named.get(id(declaration))
 
     def _activities(self, activity: Activity) -> tuple[Handler, ...]:
@@ -404,6 +426,16 @@ class _Compiler:
             for declaration in self._declarations
             if isinstance(declaration, ActivityDeclaration) and declaration.activity is activity
         )
+
+    def _tasks(self) -> tuple[Handler, ...]:
+        found: dict[str, Handler] = {}
+        for declaration in (one for one in self._declarations if isinstance(one, TaskDeclaration)):
+            handler = compile_handler(declaration, HandlerRole.TASK, self.problems)
+            # The name identifies the task in metrics, and as a field manager.
+            if handler.name in found:
+                self.problems.add(declaration.place, f"there already is a task {handler.name}(); rename this one")
+            found[handler.name] = handler
+        return tuple(found.values())
 
     def _permissions(self) -> tuple[Permission, ...]:
         found = (

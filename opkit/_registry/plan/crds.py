@@ -191,7 +191,7 @@ def check_health_kind(resource: ResourceSelector, definitions: Sequence[dict[str
 
 def selects(resource: ResourceSelector, group: str, *names: str) -> bool:
     """Return whether a selector names any version of the kind with this group and these names."""
-    return resource.group in (None, group) and resource.name.lower() in map(str.lower, names)
+    return resource.group in (None, group) and (resource.is_wildcard or resource.name.lower() in map(str.lower, names))
 
 
 def _named(declaration: ClassDeclaration) -> ResourceSelector:

@@ -107,7 +107,7 @@ def _own_resource(declaration: Declaration) -> ResourceSelector | None:
     """Return the resource that a handler is called for, or `None` if it has no valid one."""
     named = _named_by(declaration)
     try:
-        return resources.named(named) if named is not None else None
+        return resources.primary(named) if named is not None else None
     except TypeError, ValueError:
         return None  # the invalid resource is reported elsewhere
 

@@ -332,12 +332,12 @@ class ResourceGroup:
         if declaration.interval is None:
             self.problems.add(place, "@opkit.poll needs interval=, in seconds")
         interval = attempt(place, options.duration, declaration.interval, "interval", off="polling can't be turned off")
-        role = HandlerRole.POLL_EACH if each else HandlerRole.POLL
+        role = HandlerRole.POLL_OF_WILDCARD if self.resource.is_wildcard else HandlerRole.POLL
         return Poll(
             of=self.resource,
             interval=interval or 0.0,
             each=each,
-            handler=compile_handler(declaration, role, self.problems),
+            handler=compile_handler(declaration, HandlerRole.POLL_EACH if each else role, self.problems),
         )
 
 

@@ -4,7 +4,8 @@ Find the names that an operator would write into a cluster, but that its author 
 Two operators would share a default name, and so remove each other's fields, children and finalizers.
 """
 
-from collections.abc import Iterator
+import itertools
+from collections.abc import Iterable, Iterator
 
 from opkit._core.config.operator_name import missing_name
 from opkit._registry.declarations.source import attributes_of, is_rebound, is_variable, nodes_of
@@ -17,7 +18,7 @@ _APPLYING = ("sync", "apply")
 
 def missing_names(plan: Plan, *, has_operator_name: bool) -> Iterator[str]:
     """Yield a line with the place, the cause and the fix for each missing name."""
-    uses = (use for resource in plan.resources for use in _uses_of_operator_name(resource))
+    uses = itertools.chain(*map(_uses_of_operator_name, plan.resources), _applying(plan.tasks))
     if not has_operator_name and (use := next(uses, None)) is not None:
         handler, feature = use
         yield _line(handler, missing_name(feature))
@@ -57,7 +58,11 @@ def _uses_of_operator_name(resource: ResourcePlan) -> Iterator[tuple[Handler, st
     for reference in (*resource.references, *resource.any_references, *resource.chained):
         if reference.protect:
             yield reference.function, "protect=True"
-    for handler in filter(None, handlers):
+    yield from _applying(filter(None, handlers))
+
+
+def _applying(handlers: Iterable[Handler]) -> Iterator[tuple[Handler, str]]:
+    for handler in handlers:
         yield from ((handler, f"cluster.{method}()") for method in _cluster_methods(handler) if method in _APPLYING)
 
 

@@ -47,7 +47,7 @@ class ModelChooser(msgspec.Struct, frozen=True):
         if not models:
             return None
         try:
-            resource = resources.named(resources.without_watch(self.named))
+            resource = resources.primary(resources.without_watch(self.named))
         except TypeError, ValueError:
             return None  # the invalid resource is reported elsewhere
         try:

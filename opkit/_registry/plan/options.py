@@ -76,12 +76,12 @@ def selector(value: Any, what: str, parse: Callable[[Any], object]) -> str | Non
         raise ValueError(f"{what}={value!r}: {error}") from None
 
 
-def resource(value: Any, what: str) -> ResourceSelector:
+def resource(value: Any, what: str, *, allows_wildcard: bool = False) -> ResourceSelector:
     """Parse an option that names a resource: a string, a tuple, or an `opkit.Object` subclass."""
     if not isinstance(value, (str, tuple, list, type, Watch)):
         raise TypeError(f'{what} must be a resource, as in "webapps" or ("webapps.v1.example.com"), not {value!r}')
     try:
-        return named(value)
+        return named(value, allows_wildcard=allows_wildcard)
     except TypeError as error:
         raise TypeError(f"{what}={getattr(value, '__name__', None) or repr(value)}: {error}") from None
 

@@ -360,6 +360,7 @@ class Parts:
     shutdown: tuple[Handler, ...] = ()
     logins: tuple[Handler, ...] = ()
     probes: tuple[tuple[str, Handler], ...] = ()
+    tasks: tuple[Handler, ...] = ()
     permissions: tuple[Permission, ...] = ()
     definitions: tuple[dict[str, Any], ...] = ()
     """The CRD manifests generated from typed classes."""
@@ -381,9 +382,19 @@ class Parts:
         return bool(self.webhooks or self.conversions)
 
     @property
+    def has_only_webhooks(self) -> bool:
+        """Return whether nothing needs a leader."""
+        return self.has_webhooks and not (self.resources or self.kopf_handlers or self.tasks)
+
+    @property
     def has_dynamic_kinds(self) -> bool:
         """Return whether `owns=` or a references function has `"*"`."""
         return any(plan.any_references or any(one.owned_any for one in plan.controllers) for plan in self.resources)
+
+    @property
+    def has_wildcards(self) -> bool:
+        """Return whether a reconcile handler is for all kinds of an API group."""
+        return any(plan.resource.is_wildcard for plan in self.resources)
 
     def named_resources(self) -> Iterator[ResourceSelector]:
         for plan in self.resources:
@@ -395,7 +406,7 @@ class Parts:
                 yield NAMESPACES.resource
 
     def handlers(self) -> Iterator[Handler]:
-        """Yield the reconcile, delete, finalizer, poll and webhook handlers."""
+        """Yield the reconcile, delete, finalizer, poll and webhook handlers, and the tasks."""
         for plan in self.resources:
             for controller in plan.controllers:
                 yield controller.reconcile
@@ -403,5 +414,6 @@ class Parts:
                     yield controller.delete
             yield from (finalizer.handler for finalizer in plan.finalizers)
             yield from (poll.handler for poll in plan.polls)
+        yield from self.tasks
         yield from (one.handler for one in self.webhooks)
         yield from (one.handler for conversion in self.conversions for one in conversion.converters)

@@ -198,6 +198,7 @@ def _activity_lines(plan: Parts) -> list[str]:
         *(("shutdown", handler) for handler in plan.shutdown),
         *(("login", handler) for handler in plan.logins),
         *((f"probe {name}", handler) for name, handler in plan.probes),
+        *(("task", handler) for handler in plan.tasks),
     ]
     lines = [f"{what}: {_handler(handler)}" for what, handler in named]
     lines += [f"rbac: {permission}" for permission in plan.permissions]
@@ -225,9 +226,10 @@ def _summary(plan: Parts) -> str:
         f"{_count(each, 'watch', 'watches')} (cluster-wide or in each namespace)",
     ]
     own = ", ".join(counts) + (f"; {shared} if watches are shared" if shared != each else "")
-    if plan.has_dynamic_kinds:
+    if plan.has_dynamic_kinds or plan.has_wildcards:
         own += ', and one for each kind that "*" stands for'
-    others = {"webhook": len(plan.webhooks) + len(plan.conversions), "kopf handler": len(plan.kopf_handlers)}
+    webhooks = len(plan.webhooks) + len(plan.conversions)
+    others = {"webhook": webhooks, "kopf handler": len(plan.kopf_handlers), "task": len(plan.tasks)}
     found = [_count(number, what) for what, number in others.items() if number]
     return "; ".join([own, *found] if plan.resources or not found else found)
 
@@ -268,6 +270,7 @@ def as_dict(plan: Parts) -> dict[str, Any]:
         "shutdown": [_handler_dict(one) for one in plan.shutdown],
         "logins": [_handler_dict(one) for one in plan.logins],
         "probes": [{"id": name, **_handler_dict(one)} for name, one in plan.probes],
+        "tasks": [_handler_dict(one) for one in plan.tasks],
         "permissions": [msgspec.structs.asdict(one) for one in plan.permissions],
         "definitions": [body["metadata"]["name"] for body in plan.definitions],
         "notes": list(plan.notes),

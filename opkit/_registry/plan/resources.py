@@ -26,7 +26,7 @@ from opkit._registry.plan.resource_names import CORE
 from opkit._registry.predicates.expressions import function_name
 
 
-def named(words: Any) -> ResourceSelector:
+def named(words: Any, *, allows_wildcard: bool = False) -> ResourceSelector:
     """Parse a resource from a string, a tuple of name parts or an `opkit.Object` subclass. Raises `TypeError`."""
     given = (words,) if isinstance(words, (str, type, Watch)) else tuple(words)
     if any(isinstance(word, Watch) for word in given):
@@ -34,11 +34,16 @@ def named(words: Any) -> ResourceSelector:
             "opkit.watch(...) declares a watch only in @opkit.reconcile, owns=, @opkit.secondary and "
             "@opkit.references; name the resource directly here"
         )
-    selector = selector_of(given)
+    selector = selector_of(given, allows_wildcard=allows_wildcard)
     # As in kubectl, `pods` of another API group must be qualified with the group.
     if selector.group is None and selector.name.lower() in CORE:
         return copy.replace(selector, group="")
     return selector
+
+
+def primary(words: Any) -> ResourceSelector:
+    """Parse a primary resource, which may also be all kinds of an API group. Raises `TypeError`."""
+    return named(words, allows_wildcard=True)
 
 
 def is_any(words: Any) -> bool:
@@ -121,6 +126,6 @@ def _with_plain_name(
 
 def _has_resource_of(reconcile: ReconcileDeclaration, watch: Watch) -> bool:
     try:
-        return named(without_watch(reconcile.resource)).may_equal(named(watch.resource))
+        return primary(without_watch(reconcile.resource)).may_equal(primary(watch.resource))
     except TypeError, ValueError:
         return False  # the invalid resource is reported elsewhere

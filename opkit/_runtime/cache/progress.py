@@ -37,7 +37,7 @@ class ProgressListener(Protocol):
         """Receive notice that the cache of a namespace, or of the whole cluster, has synced or was denied."""
 
     def on_advanced(self, scope: Scope) -> None:
-        """Receive notice that new events were applied to the cache."""
+        """Receive notice that new events were applied to the cache, while the listener is in `ahead`."""
 
     def on_reset(self, scope: Scope) -> None:
         """Discard all data about a scope, because its watch has stopped or etcd was restored."""
@@ -57,6 +57,8 @@ class WatchProgress:
         """The namespaces whose last list the API server has denied."""
         self.versions: dict[Scope, int] = {}
         self.listeners: list[ProgressListener] = []
+        self.ahead: dict[ProgressListener, None] = {}
+        """The listeners that hold responses which the watch has yet to deliver."""
         self.health_checks: dict[Scope, Callable[[], bool]] = {}
         """The functions that return whether each watch is working."""
         self.errors: dict[Scope, ApiError | None] = {}
@@ -124,7 +126,7 @@ class WatchProgress:
             if type_ == "BOOKMARK" and version < self.versions.get(scope, 0):
                 self._reset(scope)  # etcd was restored from a backup
             self.versions[scope] = version
-        for listener in self.listeners:
+        for listener in [*self.ahead]:
             listener.on_advanced(scope)
 
     def _reset(self, scope: Scope) -> None:

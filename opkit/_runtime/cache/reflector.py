@@ -70,7 +70,7 @@ class WatchStatistics:
     is_unserved: bool = False
     """Whether the server does not serve the resource, as after its version is removed from its CRD."""
     is_dynamic: bool = False
-    """Whether only a `"*"` needs the watch. Any object can cause one, so it does not count for readiness."""
+    """Whether only a `"*"` needs the watch. Any object or CRD can cause one, so it does not count for readiness."""
 
 
 class SyncState(NamedTuple):

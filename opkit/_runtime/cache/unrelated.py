@@ -27,10 +27,10 @@ def is_unrelated(raw: Raw, owners: Iterable[TrackedResource]) -> bool:
     if meta.get("deletionTimestamp"):
         return False  # the condition of a finalizer may get it from any cache
     try:
-        kinds = [reference["kind"] for reference in meta.get("ownerReferences") or ()]
+        kinds = {reference["kind"] for reference in meta.get("ownerReferences") or ()}
     except TypeError, KeyError:
         return False
-    return not any(owner.current.kind in kinds for owner in owners)
+    return kinds.isdisjoint([owner.current.kind for owner in owners])
 
 
 def metadata_of_unrelated(raw: Raw) -> Raw:

@@ -98,6 +98,10 @@ class Keeper:
         for uid in self.store:
             self._check(uid)
 
+    def close(self) -> None:
+        if self._queue is not None:
+            self.coordinator.leave(self._queue)
+
     def _check(self, uid: str) -> None:
         if self._proposed(uid):
             self._add(Request(_KEY_PREFIX + uid, self.state.now(), frozenset({Trigger.SECONDARY})))

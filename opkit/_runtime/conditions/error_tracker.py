@@ -42,6 +42,11 @@ class ErrorTrackers:
     with_health: list[ErrorTracker] = dataclasses.field(default_factory=list)
     """The members that have `health=True`."""
 
+    def remove(self, member: ErrorTracker) -> None:
+        for members in (self.members, self.with_health, *self.by_type.values()):
+            members[:] = [one for one in members if one is not member]
+        self.by_type = {type_: members for type_, members in self.by_type.items() if members}
+
     def has_health(self, subject: Subject) -> bool:
         """Return whether opkit maintains an object's health fields. kstatus ignores those of a terminating object."""
         is_selected = any(member.selector.selects(subject.body) for member in self.with_health)

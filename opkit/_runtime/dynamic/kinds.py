@@ -73,7 +73,7 @@ class DynamicKinds:
         self._scheduler = scheduler
         self._resource = resource
         self._all_watches = all_watches
-        self.kinds_with_children = all_watches.kinds_with_children
+        self.kinds_with_children = functools.partial(all_watches.kinds_with_children, resource.current.kind_key)
         self._clock = clock
         self._used: dict[str, list[DynamicWatch]] = {}
         """By UID: the watches that a cached object needs."""
@@ -121,7 +121,7 @@ class DynamicKinds:
         if (watch := self.watches.get((reference, kind))) is None:
             now = self._clock.now()
             watch = self.watches[reference, kind] = DynamicWatch(reference, kind, started=now, last_used=now)
-            self._all_watches.add(watch, kind)
+            self._all_watches.start(self._resource.current.kind_key, watch)
         if not watch.users:
             self._keep(watch)
         return watch
@@ -138,7 +138,15 @@ class DynamicKinds:
             watch.expiry = self._clock.call_at(watch.last_used + _LINGER, self._expire, watch, watch.last_used)
         else:
             del self.watches[watch.reference, watch.kind]
-            self._all_watches.remove(watch)
+            self._all_watches.stop(self._resource.current.kind_key, watch)
+
+    def close(self) -> None:
+        """Stop all watches, because the controller is removed."""
+        for watch in self.watches.values():
+            if watch.expiry is not None:
+                watch.expiry.cancel()
+            self._all_watches.stop(self._resource.current.kind_key, watch)
+        self.watches.clear()
 
     def _declared(self, primary: Raw) -> Iterator[DynamicWatch]:
         yield from map(self.watch_of, self._recorded(primary))

@@ -68,12 +68,28 @@ class DynamicWatch:
 class DynamicWatches(Lookups):
     """Hold the watches of all controllers, as the keys of the lookups that API discovery answers."""
 
-    def kinds_with_children(self, uid: str) -> list[ResourceSelector]:
+    def __init__(self) -> None:
+        super().__init__()
+        self._by_owner: dict[tuple[str, str], dict[DynamicWatch, None]] = {}
+
+    def start(self, owner: tuple[str, str], watch: DynamicWatch) -> None:
+        """Ask for a kind on behalf of the primary resource with this group and plural."""
+        self._by_owner.setdefault(owner, {})[watch] = None
+        self.add(watch, watch.kind)
+
+    def stop(self, owner: tuple[str, str], watch: DynamicWatch) -> None:
+        """Undo `start`."""
+        del self._by_owner[owner][watch]
+        if not self._by_owner[owner]:
+            del self._by_owner[owner]
+        self.remove(watch)
+
+    def kinds_with_children(self, owner: tuple[str, str], uid: str) -> list[ResourceSelector]:
         """Return the kinds whose caches show a child of an object, whatever its record says."""
         return [
             kind_of(watch.reader.resource)
-            for watch in self.selectors
-            if isinstance(watch, DynamicWatch) and watch.reader and watch.count_children and watch.count_children(uid)
+            for watch in self._by_owner.get(owner, ())
+            if watch.reader and watch.count_children and watch.count_children(uid)
         ]
 
 

@@ -116,8 +116,6 @@ class Secondaries:
         """By the UID of each object being reconciled."""
         self.follow_ups = FollowUps()
         self.missing_kinds = MissingKinds(store, scheduler, plan.owns)
-        if self.is_used:
-            runtime.writer.listeners.append(self._on_write)
 
     @functools.cached_property
     def _unwatched_reads(self) -> UnwatchedReads:
@@ -132,6 +130,10 @@ class Secondaries:
     def detach(self, reader: ObjectReader) -> None:
         """Undo `attach` for a dynamic kind."""
         self._readers.remove(reader)
+
+    def related_kinds(self) -> set[tuple[str, str]]:
+        """Return the resources whose objects a mapper or a references function relates to this controller's."""
+        return {reader.kind_key for reader in self._readers if not reader.is_owned}
 
     def _readers_of(self, primary: Raw) -> list[ObjectReader]:
         return self._named_readers if self.dynamic is None else [*self._named_readers, *self.dynamic.readers(primary)]
@@ -544,7 +546,8 @@ class Secondaries:
             self._retry(uid, error, is_timed=is_timed)
             raise
 
-    def _on_write(self, write: Write, response: Raw | None, written_by: WrittenBy | None) -> None:
+    def on_write(self, write: Write, response: Raw | None, written_by: WrittenBy | None) -> None:
+        """Show one of the operator's writes to the readers of its resource."""
         for selector in self._unserved:
             if selector.select([write.resource]):
                 self._unserved[selector] = self._unserved[selector] or ("the resource's CRD has just been installed")

@@ -2,7 +2,7 @@
 
 import dataclasses
 import threading
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from typing import Any, Protocol, overload
 
 from opkit._core.api.body import Body
@@ -122,6 +122,28 @@ class Requeue(Protocol):
     """
 
     def __call__(self, after: float = 0, name: str | None = None, namespace: str | None = None) -> bool: ...
+
+
+class TaskTrigger(Protocol):
+    """
+    Queue a reconcile from an `@opkit.task`, as `Operator.trigger` does, and return whether it was queued.
+
+    ```python
+    @opkit.task()
+    def remind(stopping, trigger: opkit.TaskTrigger):
+        while not stopping.wait(3600):
+            trigger("widgets.v1.example.com", "hourly", "default")
+    ```
+    """
+
+    def __call__(
+        self,
+        resource: str | Collection[str] | type,
+        name: str,
+        namespace: str | None = None,
+        after: float = 0,
+        controller: str | None = None,
+    ) -> bool: ...
 
 
 class Secondary(Protocol):

@@ -39,6 +39,11 @@ class CacheSync:
         """Make the first reconciles of a primary resource wait for the cache of `source`."""
         self._sources.setdefault(primary, set()).add(source)
 
+    def remove(self, primary: ResourceKey) -> None:
+        """Forget a resource whose watches have stopped, and whose controllers are removed."""
+        self._sources.pop(primary, None)
+        self._expected.pop(primary, None)
+
     def expect(self, resource_key: ResourceKey, scope: WatchScope) -> None:
         """Make reconciles wait for a new watch's list, up to a timeout, unless its objects are cached."""
         if (resource_key, scope.namespace) not in self._settled:

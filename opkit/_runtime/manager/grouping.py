@@ -23,10 +23,16 @@ def resource_key_of(selector: ResourceSelector, resource: Resource) -> ResourceK
 
 def refers_to(selector: ResourceSelector, resource_key: ResourceKey, resource: Resource) -> bool:
     """Return whether a decorator's selector names a resource, by its group, plural and version."""
-    return resource_key_of(selector, resource) == resource_key and selector.matches_kind(resource)
+    is_same = resource_key_of(selector, resource) == resource_key and selector.matches_kind(resource)
+    return is_same and not selector.is_wildcard
 
 
 def dynamic_key_of(selector: ResourceSelector, resource: Resource) -> ResourceKey:
     """Return the key of a dynamic kind, which differs from that of any named resource."""
     group, plural, version = resource_key_of(selector, resource)
     return group, plural, f"*{version or ''}"
+
+
+def wildcard_key_of(selector: ResourceSelector, resource: Resource) -> ResourceKey:
+    """Return the key of a kind in a wildcard, which differs from that of any secondary resource."""
+    return *resource.kind_key, str(selector)

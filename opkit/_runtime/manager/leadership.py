@@ -25,6 +25,7 @@ from opkit.errors import LeadershipLost
 lazy from opkit._core.sharding import ShardMember
 lazy from opkit._leaderelection.elector import ElectionStatus
 lazy from opkit._runtime.manager.handover import ShardHandover
+lazy from opkit._runtime.manager.tasks import LeaderTask
 
 logger = get_logger("opkit.lease")
 
@@ -56,6 +57,7 @@ class LeadershipManager:
         self._latest_status: ElectionStatus | None = None
         self.shard_handover: ShardHandover | None = None
         """The component that moves shards of objects to and from other replicas, or `None` without sharding."""
+        self.tasks: Sequence[LeaderTask] = ()
         self._runtime: Runtime | None = None
         self._watches: Watches | None = None
 
@@ -189,11 +191,12 @@ class LeadershipManager:
         return self.owner(served.resource.kind_name, raw) if raw is not None else None
 
     def active_runs(self) -> Sequence[str]:
-        """Return "<handler> on <object>" for each run. Any thread may call this, even if the loop is blocked."""
+        """Name each active run and task. Any thread may call this, even if the loop is blocked."""
         kopf = self._runtime.kopf if self._runtime is not None else None
         while True:
             try:
-                return (kopf.active() if kopf is not None else []) + [
+                tasks = [f"the task {task.name}" for task in self.tasks if task.is_active]
+                return [*tasks, *(kopf.active() if kopf is not None else ())] + [
                     f"{handler} on {served.name_of(uid)}"
                     for served in self._watches or ()
                     for handler, uid in served.coordinator.running()
@@ -228,7 +231,7 @@ class LeadershipManager:
 
     def lose(self) -> None:
         """
-        Stop all queueing, reconciles, polls and writes after losing leadership. Watches and caches continue.
+        Stop all queueing, reconciles, polls, tasks and writes after losing leadership. Watches and caches continue.
 
         Writes are blocked first, so that a handler that is being cancelled can't send one.
         """
@@ -300,6 +303,8 @@ class LeadershipManager:
         runtime.clock.call_at(runtime.clock.now() + grace, report_if_active)
 
     def _stop_work(self) -> None:
+        for task in self.tasks:
+            task.interrupt()
         if self._runtime is not None:
             self._runtime.writer.abandon()
             self._runtime.invoker.stop_runs()

@@ -154,6 +154,10 @@ class CacheLookup:
     def add(self, resource: TrackedResource, caches: Caches, *, is_dynamic: bool = False) -> None:
         (self._dynamic if is_dynamic else self._watched).append((resource, caches))
 
+    def remove(self, caches: Caches) -> None:
+        self._watched = [entry for entry in self._watched if entry[1] is not caches]
+        self.invalidate()
+
     def invalidate(self) -> None:
         """Forget the earlier results, because the watched resources or their API versions are about to change."""
         self._found.clear()

@@ -108,11 +108,12 @@ class Overlay:
         namespaces = self._namespaces.get(lookup.name, ()) if lookup.namespace is None else [lookup.namespace]
         return {name: stored[name] for namespace in namespaces if (name := (namespace, lookup.name)) in stored}
 
-    def prune(self, scope: Scope) -> None:
-        """Drop the responses that the cache has caught up with, up to the first newer one."""
+    def prune(self, scope: Scope) -> bool:
+        """Drop the responses that the cache has caught up with, up to the first newer one. Return whether any stay."""
         entries = self._entries.get(scope)
         while entries and not self.is_ahead(entries[name := next(iter(entries))][0]):
             self._remove(scope, name)
+        return bool(self._namespaces)
 
     def clear(self, scope: Scope) -> None:
         """Drop all stored API responses of a namespace (`None` for a cluster-wide watch)."""

@@ -27,9 +27,7 @@ from opkit._core.reconcile.triggers import Trigger
 from opkit._core.timing.backoff import TokenBucket, exponential
 from opkit._logging import get_logger
 from opkit._registry.plan.parts import Poll
-from opkit._runtime.children.call import HandlerCall
-from opkit._runtime.handlers.blocking_cluster import BlockingCluster
-from opkit._runtime.handlers.cluster import Cluster
+from opkit._runtime.handlers.background import begin_background_call
 from opkit._runtime.handlers.failures import describe_failure, describe_failure_for_users
 from opkit._runtime.handlers.run import Calls, ObjectSource, Source
 from opkit._runtime.handlers.runtime import Runtime
@@ -37,7 +35,6 @@ from opkit._runtime.handlers.values import Stopping
 from opkit._runtime.resource.selection import Selection
 from opkit._runtime.scheduling.scheduler import Scheduler
 from opkit._runtime.sources.secondary import named
-from opkit._runtime.writer.field_managers import field_manager
 from opkit._workqueue.coordinator import LONG_RUN, Coordinator
 from opkit.errors import describe
 
@@ -165,7 +162,9 @@ class Poller:
         coordinator: Coordinator,
         runtime: Runtime,
     ) -> None:
-        self.name = poll.handler.name
+        self.name = (
+            f"{poll.handler.name} for {resource.current.kind_name}" if poll.of.is_wildcard else poll.handler.name
+        )
         self._poll = poll
         self._resource = resource
         self._selection = selection
@@ -426,24 +425,17 @@ class Poller:
 
     async def _call(self, raw: Raw | None) -> Any:
         handler, runtime, calls = self._poll.handler, self._runtime, Calls()
-        runtime.leader_state.begin_call(runtime.leader_state.period)
-        call = HandlerCall(
-            writer=runtime.writer.for_run(),
-            manager=field_manager(runtime.settings.name, self.name),
-            state=runtime.children,
-            raw=raw,
-            namespace=metadata(raw).get("namespace") if raw is not None else None,
-        )
-        access = Cluster(call, calls)
         arguments: dict[str, Any] = {
             "settings": runtime.settings,
             "memo": runtime.memo,
             "logger": logger,
             "stopping": self._stopping,
-            "cluster": access if handler.is_async else BlockingCluster(access, runtime.loop),
+            "cluster": begin_background_call(runtime, handler, runtime.leader_state.period, calls, raw),
         }
         source: Source
         if raw is None:
+            if self._poll.of.is_wildcard:
+                arguments["resource"] = self._resource.current
             source = Source(self.name, **arguments)
         else:
             source = ObjectSource(raw, self._resource.current, f"{self.name} on {reference(raw)}", **arguments)

@@ -485,6 +485,7 @@ class SecondaryReader:
         if not metadata(raw).get("name") or not overlay.is_ahead(raw):
             return
         self._changes += 1
+        self._progress.ahead[self] = None
         # A copy, because the writer still needs the response's managedFields.
         kept = cached_metadata(raw) if self.options.metadata_only else {**raw, "metadata": dict(raw["metadata"])}
         if not self._settings.keep_managed_fields:
@@ -502,7 +503,8 @@ class SecondaryReader:
     def on_advanced(self, scope: Scope) -> None:
         """Drop the stored write responses that the watch has caught up with."""
         self._changes += 1
-        self._overlay.prune(scope)
+        if not self._overlay.prune(scope):
+            del self._progress.ahead[self]
 
     def on_reset(self, scope: Scope) -> None:
         """Drop the responses of a scope, because its watch has stopped or etcd was restored."""

@@ -61,6 +61,9 @@ class ReferenceIndex:
         """Return what a primary object refers to, or its last indexed targets if the function fails."""
         return self._evaluate(primary)[0]
 
+    def indexed(self, uid: str) -> tuple[Target, ...]:
+        return self._targets.get(uid, ())
+
     def names(self, primary: Raw) -> tuple[Name, ...]:
         return names_among(self.targets(primary))
 

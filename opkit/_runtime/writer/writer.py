@@ -148,13 +148,13 @@ class Writer:
         writer._waiting = self._waiting
         return writer
 
-    def for_run(self, uid: str = "") -> Writer:
+    def for_run(self, uid: str = "", period: Period | None = None) -> Writer:
         """
-        Return a `Writer` for one handler call. Once leadership or the claim on the object with this UID is lost, it
-        rejects all writes, even if that is regained.
+        Return a `Writer` for one handler call. Once leadership or the claim on the object with this UID is lost, or
+        else `period`, it rejects all writes, even if that is regained.
         """
         writer = object.__new__(Writer)  # `copy.copy` takes several times as long
-        vars(writer).update(vars(self), _skips={}, _period=self._leader_state.period_of(uid))
+        vars(writer).update(vars(self), _skips={}, _period=period or self._leader_state.period_of(uid))
         return writer
 
     @property

@@ -33,7 +33,8 @@ _EARLIER = "correct the object, or install the CRD before adding objects, for ex
 
 
 def named_resources(plan: Plan) -> list[ResourceSelector]:
-    return [*plan.named_resources(), *_of_kopf(plan), *(one.resource for one in plan.webhooks)]
+    named = [one for one in plan.named_resources() if not one.is_wildcard]
+    return [*named, *_of_kopf(plan), *(one.resource for one in plan.webhooks)]
 
 
 def _of_kopf(plan: Plan) -> list[ResourceSelector]:

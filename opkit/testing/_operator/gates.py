@@ -1,4 +1,4 @@
-"""Let a test pause a reconcile just before its handler is called."""
+"""Call handlers in a test, which can pause a reconcile just before its handler is called."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -7,8 +7,11 @@ from typing import Any
 from opkit._registry.plan.parts import Handler
 from opkit._runtime.handlers.invoker import Invoker
 from opkit._runtime.handlers.run import Run, Source
+from opkit._runtime.handlers.values import Stopping
 from opkit.testing._callers import current_handler
 from opkit.testing._time.loop import VirtualLoop
+from opkit.testing._time.sleep import thread_sleep
+from opkit.testing._time.stopping import VirtualStopping, Wait
 
 Hosted = Callable[[Callable[[], Awaitable[Any]]], Awaitable[Any]]
 """A function that makes one call of a kopf handler."""
@@ -21,11 +24,12 @@ Gates = dict[str, asyncio.Event]
 class GatedInvoker(Invoker):
     """Call the operator's handlers, and wait first if the test has paused one."""
 
-    def __init__(self, gates: Gates, loop: VirtualLoop, hosted: Hosted, *args: Any) -> None:
+    def __init__(self, gates: Gates, loop: VirtualLoop, hosted: Hosted, wait: Wait, *args: Any) -> None:
         super().__init__(*args)
         self._gates = gates
         self._loop = loop
         self._hosted = hosted
+        self._wait = wait
 
     async def call(self, handler: Handler, source: Source, timeout: float | None = None) -> Any:
         if isinstance(source, Run) and (gate := self._gates.pop(handler.name, None)) is not None:
@@ -41,6 +45,16 @@ class GatedInvoker(Invoker):
                 return await super().call(handler, source, timeout)
         finally:
             current_handler.set(previous)  # a token would be invalid if an abandoned call is garbage-collected
+
+    async def call_task(self, handler: Handler, source: Source) -> None:
+        # It does not count as a handler call, whose wait for a socket would stop the virtual clock forever.
+        current_handler.set(handler)
+        thread_sleep.set(lambda seconds: self._wait(asyncio.sleep(seconds)))
+        with self._loop.handler_tasks.collecting():
+            await super().call(handler, source)
+
+    def new_stopping(self) -> Stopping:
+        return VirtualStopping(self._loop, self._wait)
 
     async def call_hosted[T](self, name: str, call: Callable[[], Awaitable[T]]) -> T:
         # kopf's ID of a field handler is `function/field`.

@@ -161,7 +161,7 @@ class Process:
         self._task = loop.create_task(self.operator.run(), name="operator", context=self._context.copy())
         if self.operator.plan.kopf_handlers:
             self._adapt_kopf_settings()
-            self._task.add_done_callback(self._end_threads)
+        self._task.add_done_callback(self._end_threads)
 
     @property
     def loop(self) -> VirtualLoop:
@@ -228,7 +228,7 @@ class Process:
         self._loop.fail(failure)
 
     def _make_invoker(self, pool: Pool, _clients: object) -> Invoker:
-        return GatedInvoker(self._gates, self._loop, self._call_hosted, pool, self._client)
+        return GatedInvoker(self._gates, self._loop, self._call_hosted, self.wait, pool, self._client)
 
     def _client(self, library: str) -> Any:
         """Return the test's substitute for an injected client, or else a real client of the simulated cluster."""

@@ -22,7 +22,7 @@ _SHORTENED = 0.01
 _CONCURRENT = 0.1
 
 thread_sleep: contextvars.ContextVar[Callable[[float], None] | None] = contextvars.ContextVar("sleep", default=None)
-"""The function that makes `time.sleep` take virtual time in the thread of a kopf handler."""
+"""The function that makes `time.sleep` take virtual time in the thread of a task or a kopf handler."""
 
 # The loops of the running test steps. There are several steps if a handler's mock runs another injector.
 _loops: list[VirtualLoop] = []

@@ -12,12 +12,12 @@ const overviewPage = {
   },
 
   draw({ running, ways }) {
-    const { controllers, streams, polls, operator } = known.overview;
+    const { controllers, streams, polls, tasks = [], operator } = known.overview;
     return [
       h("h1", { class: "unseen" }, "Overview"), controllersPanel(controllers),
       h("div", { class: "columns", "data-key": "columns" },
         h("div", null, failingPanel(ways, controllers), finalizersPanel(known.overview.undeclared_finalizers)),
-        h("div", null, runningPanel(running, controllers), watchedPanel(streams, polls), replicasPanel(operator))),
+        h("div", null, runningPanel(running, controllers), tasksPanel(tasks), watchedPanel(streams, polls), replicasPanel(operator))),
     ];
   },
 };
@@ -96,6 +96,13 @@ function finalizersPanel(undeclared) {
     h("div", { class: "now", "data-key": `${one.resource} ${one.finalizer}` },
       h("h3", null, one.finalizer, " ", one.terminating > 0 && tag("warn", `${one.terminating} being deleted`)),
       h("p", null, `On ${count(one.objects, "object")} of ${one.resource}. ${one.message}`))));
+}
+
+const TASK_TONES = { running: "good", done: "good", waiting: "none", stopping: "warn", failing: "bad" };
+
+function tasksPanel(tasks) {
+  return tasks.length > 0 && panel("Tasks", null, table([["Task"], ["State"], ["Failures", "number"]], tasks.map((one) =>
+    [one.task, one.task, [tag(TASK_TONES[one.state], one.state), " ", h("span", { class: "hint" }, one.message)], String(one.failures)])));
 }
 
 const SHOWN_STREAMS = 20;

@@ -30,6 +30,11 @@ class OwnFinalizers:
             self._selectors.setdefault((kind, name), []).append(is_selected)
             self._marked.setdefault(name, name.encode().decode())
 
+    def withdraw(self, is_selected: Callable[[Raw], bool]) -> None:
+        """Undo each call of `declare` with this function."""
+        remaining = {key: [one for one in found if one != is_selected] for key, found in self._selectors.items()}
+        self._selectors = {key: found for key, found in remaining.items() if found}
+
     def mark(self, raw: Raw) -> None:
         """
         Make the operator's finalizers recognizable in a body that a handler is about to get. Its value stays the same.

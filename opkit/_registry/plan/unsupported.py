@@ -1,16 +1,19 @@
-"""Find the handlers that cannot work with a shared or custom queue."""
+"""Find the handlers that cannot work with a shared or custom queue, or with shards."""
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 
-from opkit._core.config.settings import QueueStrategy, ReconcileStrategy, Role, Settings
-from opkit._registry.plan.parts import ControllerPlan, Handler, ResourcePlan
+from opkit._core.config.settings import LeaderElectionMode, QueueStrategy, ReconcileStrategy, Role, Settings
+from opkit._registry.plan.parts import ControllerPlan, Handler, Parts, ResourcePlan
 from opkit.errors import Problem
 
 
-def find_problems(resources: Iterable[ResourcePlan], settings: Settings) -> Iterator[Problem]:
-    """Yield the handlers' conflicts with the queue settings, which startup handlers may still change."""
-    resources = list(resources)
+def find_problems(plan: Parts, settings: Settings) -> Iterator[Problem]:
+    """Yield the handlers' conflicts with the settings, which startup handlers may still change."""
+    resources = plan.resources
+    if settings.leader_election.mode is LeaderElectionMode.SHARDED:
+        yield from needing_one_leader(plan, "shards or --processes")
     if settings.queue.is_shared:
+        yield from needing_one_leader(plan, "a shared queue")
         yield from _version_problems(resources)
         yield from _interval_problems(resources)
     elif settings.queue.strategy not in tuple(QueueStrategy):
@@ -22,6 +25,18 @@ def find_problems(resources: Iterable[ResourcePlan], settings: Settings) -> Iter
             yield from _worker_problems(controller, settings)
 
 
+def needing_one_leader(plan: Parts, feature: str) -> Iterator[Problem]:
+    """Yield a problem for each wildcard and task, which can't be combined with a feature that divides the work."""
+    users = [(one.controllers[0].reconcile, f'"{one.resource}"') for one in plan.resources if one.resource.is_wildcard]
+    for handler, what in (*users, *((task, "@opkit.task") for task in plan.tasks)):
+        yield Problem(
+            handler.file,
+            handler.line,
+            f"{what} needs one leader, so it can't be used with {feature}; use --leader-election single, or move "
+            f"{handler.name}() to an operator of its own",
+        )
+
+
 def _custom_queue_problems(resources: Sequence[ResourcePlan]) -> Iterator[Problem]:
     """
     Report every controller after the first, because one custom queue instance can't serve several controllers.
@@ -29,6 +44,14 @@ def _custom_queue_problems(resources: Sequence[ResourcePlan]) -> Iterator[Proble
     Reconcile requests don't name their controller, so each controller would take and drop the requests of the others.
     """
     controllers = [(one, resource.resource) for resource in resources for one in resource.controllers]
+    for controller, resource in controllers:
+        if resource.is_wildcard:
+            yield Problem(
+                controller.reconcile.file,
+                controller.reconcile.line,
+                f'"{resource}" has a controller for each kind, but settings.queue.strategy is a single queue instance, '
+                "which controllers can't share; use opkit.QueueStrategy.IN_MEMORY",
+            )
     for controller, resource in controllers[1:]:
         first, first_resource = controllers[0]
         yield Problem(
