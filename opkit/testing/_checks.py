@@ -52,7 +52,7 @@ class Checkable(Protocol):
 
     history: History
     store: ClusterStore
-    _code: HandlerModules
+    _all_code: list[HandlerModules]
     _collect_garbage: bool
     _loop: VirtualLoop
     _plan: Plan
@@ -131,7 +131,9 @@ def _versions(store: ClusterStore) -> dict[str, int]:
 @contextlib.contextmanager
 def _replaying(op: Checkable) -> Iterator[None]:
     """Let a block execute the handler modules again, and say so if that may have made it fail."""
-    with op._code.preserving_modules():
+    with contextlib.ExitStack() as stack:
+        for code in op._all_code:
+            stack.enter_context(code.preserving_modules())
         try:
             yield
         except (AssertionError, ValueError) as error:

@@ -7,6 +7,7 @@ import datetime
 import functools
 import random
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from pathlib import Path
 from types import TracebackType
 from typing import Any
 
@@ -18,8 +19,7 @@ from opkit._registry.plan.simulated_webhooks import registration
 from opkit.errors import OpkitError
 from opkit.testing._cluster.history import History
 from opkit.testing._cluster.recorder import Recorder
-from opkit.testing._crds.guesses import named_resources
-from opkit.testing._crds.install import define
+from opkit.testing._cluster.references import NameResolver
 from opkit.testing._failures import verify
 from opkit.testing._loading.load_once import ModuleNames
 from opkit.testing._loading.sources import HandlerModules, Handlers, Paths, locate, reject_further_handlers
@@ -28,6 +28,7 @@ from opkit.testing._operator.observations import Records
 from opkit.testing._operator.process import Process
 from opkit.testing._operator.webhooks import WebhookControls, WebhookTransport
 from opkit.testing._real_io.thread_pools import intercept_shutdown
+from opkit.testing._release import Release
 from opkit.testing._requests.hooks import MethodCall
 from opkit.testing._time.loop import VirtualLoop
 from opkit.testing._time.sleep import no_real_sleep
@@ -75,10 +76,16 @@ class Harness(Records, abc.ABC):
         """The calls that the test has made on this object so far, which `check_converges` replays."""
         self._settings = settings or Settings()
         self._start = start or START
-        self._namespaces = tuple(namespaces)
+        self._namespaces = self._given_namespaces = tuple(namespaces)
         self._clients = clients
         self._collect_garbage = collect_garbage
         self._production_pruning = production_pruning
+        self._production_rbac = production_rbac
+        self._authorizer: Authorizer | None = None
+        self._kopf: Callable[[], contextlib.AbstractContextManager[None]] = contextlib.nullcontext
+        self._transport = WebhookTransport(self)
+        self._project_crds: Sequence[Path] = ()
+        """The paths in the ini option `opkit_crds`, which count for each release."""
         self._initial_installation = installation
         self._real_io = real_io
         self._real_timeout = real_timeout
@@ -93,34 +100,70 @@ class Harness(Records, abc.ABC):
         self._random = random.Random(seed)
         if not isinstance(handlers, HandlerModules):
             handlers = HandlerModules.of(handlers, start=start, load_once=load_once)
-        self._code = handlers
+        self._all_code = [handlers]
+        """The modules of each release that the test has loaded, in order."""
         self._owns_code = True
         with self._releasing_on_error():
             if real_timeout is not None and not (isinstance(real_timeout, int | float) and real_timeout > 0):
                 raise ValueError(f"real_timeout must be a positive number of seconds, such as 60, not {real_timeout!r}")
             self._crds = locate(crds)
             store = ClusterStore(self._wall, self._random, collect_garbage=collect_garbage)
-            self._plan = self._code.registry.compile(self._settings)
-            self._code.redirect.takes_all = bool(self._plan.kopf_handlers)
-            self._kopf: Callable[[], contextlib.AbstractContextManager[None]] = contextlib.nullcontext
-            if self._plan.kopf_handlers:
-                self._kopf = KopfGlobals(self._running_process).replaced
-            super().__init__(store, self._plan, Recorder(now))
-            define(store, self._plan, self._crds, self._code.folders, named_resources(self._plan))
-            self._guesses.define_missing()
-            self._authorizer = self._enable_rbac() if production_rbac else None
-            self._transport = WebhookTransport(self)
-            if self._plan.has_webhooks:
-                served = namespace_patterns.split(self._namespaces)
-                store.webhooks.install(registration(self._plan, served), self._transport)
+            release = Release.read(handlers, self._settings, self._crds, handlers.folders)
+            super().__init__(store, release.plan, Recorder(now))
+            self._install(release)
 
-    def _enable_rbac(self) -> Authorizer:
-        """Limit the operator to the namespaces of its generated roles, and return their authorizer."""
-        roles = GeneratedRoles(self._plan, self.store, self._code.folders, self._namespaces)
+    def _prepare(self, handlers: Handlers | None, crds: Paths, loaded: HandlerModules | None = None) -> Release:
+        """
+        Return the release for the arguments of a restart, or raise the reason why it can't be installed.
+
+        This changes neither the cluster nor the operator. `loaded` has the modules of `handlers`, if they exist.
+        """
+        paths = locate(crds, self._code.beside)
+        with contextlib.ExitStack() as on_error, self._code.clock.following(self._wall):
+            if handlers is None:
+                release = Release.read(self._code, self._settings, paths, ())
+            else:
+                code = loaded or HandlerModules.after(self._all_code, handlers, self.store)
+                if loaded is None:
+                    on_error.callback(code.close)
+                release = Release.read(code, self._settings, [*paths, *self._project_crds], code.folders)
+            trial = release.try_crds(self.store, self._guesses)
+            if self._production_rbac:
+                self._roles_of(release, trial)
+            on_error.pop_all()
+        if release.code not in self._all_code:
+            self._all_code.append(release.code)
+        return release
+
+    def _install(self, release: Release) -> None:
+        """Apply a release's CRDs, roles and webhooks, and make it the one that new pods run."""
+        self._code, self._plan = release.code, release.plan
+        self._code.redirect.takes_all = bool(self._plan.kopf_handlers)
+        if self._plan.kopf_handlers:
+            self._kopf = KopfGlobals(self._running_process).replaced
+        release.install_crds(self.store, self._guesses)
+        self._names = NameResolver(self.store, self._plan, self._guesses)
+        if self._production_rbac:
+            self._enforce(self._roles_of(release, self.store))
+        if self._plan.has_webhooks or self._has_had_webhooks:
+            served = namespace_patterns.split(self._namespaces)
+            self.store.webhooks.install(registration(self._plan, served), self._transport)
+
+    def _roles_of(self, release: Release, store: ClusterStore) -> GeneratedRoles:
+        return GeneratedRoles(release.plan, store, release.code.folders, self._given_namespaces)
+
+    def _enforce(self, roles: GeneratedRoles) -> None:
+        """Limit the operator to these roles and their namespaces. All replicas have the same service account."""
         self._namespaces = roles.namespaces
-        authorizer = Authorizer(roles, self.store)
-        authorizer.check_completed(self._code.redirect.import_requests)
-        return authorizer
+        if self._authorizer is None:
+            self._authorizer = Authorizer(roles, self.store)
+        else:
+            self._authorizer.replace_roles(roles)
+        self._authorizer.check_completed(self._code.redirect.import_requests)
+
+    @property
+    def _has_had_webhooks(self) -> bool:
+        return self.store.webhooks.dispatcher.transport is not None
 
     @property
     def webhooks(self) -> WebhookControls:
@@ -128,7 +171,7 @@ class Harness(Records, abc.ABC):
         Return the controls of the operator's webhooks: `warnings`, `as_user(name, groups)`, `bypassed()`, and the
         faults `down()`, `slow(seconds)` and `lose_response()`, which `up()` ends.
         """
-        if not self._plan.has_webhooks:
+        if not self._has_had_webhooks:
             raise ValueError("the operator has no handlers of @opkit.validate, @opkit.mutate or @opkit.convert")
         return WebhookControls(self._transport, self, self._recorder)
 
@@ -250,8 +293,8 @@ class Harness(Records, abc.ABC):
         verify([*unraised, *self._take_errors()], () if any(loop.timeout for loop in self._loops) else leftovers)
 
     def _release(self) -> None:
-        if self._owns_code:
-            self._code.close(restores_loaded=not self._real_io)
+        for code in reversed(self._all_code) if self._owns_code else ():
+            code.close(restores_loaded=not self._real_io)
         for loop in self._loops:
             loop.close()
 

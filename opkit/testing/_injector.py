@@ -6,7 +6,7 @@ Run unmodified handlers in the real operator code, against a simulated API serve
 
     ClusterEdits    the test's reads and writes     store, _plan, _names, _guesses, _faults, _recorder, _hooks
     Records         queries of the recorder         no state
-    Harness         setup, errors and teardown      the constructor's options, _code, history
+    Harness         setup, errors and teardown      the constructor's options, the releases' modules, history
 """
 
 import asyncio
@@ -35,6 +35,8 @@ from opkit.testing._loading.sources import HandlerModules, Handlers, Paths
 from opkit.testing._operator.gates import Gates
 from opkit.testing._operator.observations import Scheduled, describe_work, scheduled_in
 from opkit.testing._operator.process import PERIODIC, RESYNCS, Process, copy_of
+from opkit.testing._operator.webhooks import REFUSED, can_answer
+from opkit.testing._release import Release
 from opkit.testing._requests.connection import ProcessConnection
 from opkit.testing._requests.hooks import InterceptedConnection, MethodCall
 from opkit.testing._time.loop import VirtualLoop
@@ -145,8 +147,10 @@ class FakeEventInjector(Harness):
             yield self._process
 
     def _deliver(self, call: Call, reply: Callable[[Outcome], None]) -> None:
-        assert self._process is not None
-        self._process.call_webhook(call, reply)
+        if can_answer(self._plan, call):
+            self._current.call_webhook(call, reply)
+        else:  # it was sent before an upgrade
+            reply(REFUSED)
 
     def _after(self, seconds: float, callback: Callable[[], None]) -> None:
         context = contextvars.Context()  # the API server's work does not belong to the process that caused it
@@ -202,17 +206,41 @@ class FakeEventInjector(Harness):
             self._current.exit()
             self._start_process(kept=self._hooks.on_restart())
 
-    @recorded
-    def restart(self, kill: bool = False, *, installation: str | None = None) -> None:
+    def restart(
+        self,
+        kill: bool = False,
+        *,
+        handlers: Handlers | Release | None = None,
+        crds: Paths = None,
+        installation: str | None = None,
+    ) -> None:
         """
         Restart the operator against the same cluster, discarding its in-memory state.
 
         The handler modules are executed again (unless a registry was given), and keep the test's mocks and
         monkeypatches. The old process stops gracefully, or with `kill` immediately, without sending any pending write.
         `installation` changes `OPKIT_INSTALLATION` from now on, as a reinstallation does; an empty string unsets it.
+
+        `handlers` replaces the operator with another release from now on, and applies its CRDs, webhooks and roles.
+        `crds` names files or directories with CRDs to apply. If the release can't be loaded or a CRD is rejected, the
+        error is raised here, and the old operator keeps running.
         """
+        if not isinstance(kill, int | None):
+            raise TypeError(f"kill must be True or False, not {kill!r}; to run another release, pass it as handlers=")
+        release, is_unused = None, False
+        if isinstance(handlers, Release):  # a replay
+            release = handlers
+        elif handlers is not None or crds is not None:
+            release = self._prepare(handlers, crds)
+            is_unused = handlers is not None and not release.code.has_imported_modules
+        given = {"kill": kill, "handlers": release, "installation": installation}
+        options = {name: value for name, value in given.items() if value not in (None, False)}
+        self._perform("restart", lambda: self._restart(kill, release, installation, is_unused), (), options)
+
+    def _restart(self, kill: bool, release: Release | None, installation: str | None, is_unused: bool) -> None:
         with self._running() as process:
-            self._recorder.note("restart", "killed" if kill else "stopped gracefully")
+            if kill or release is None:
+                self._recorder.note("restart", "killed" if kill else "stopped gracefully")
             if kill:
                 process.kill()
             else:
@@ -220,20 +248,29 @@ class FakeEventInjector(Harness):
                 process.exit()
             if installation is not None:
                 self._current_installation = installation
-            self._start_process()
+            if release is not None:
+                self._recorder.note("release", release)
+            self._start_process(release=release, is_unused=is_unused)
 
     def _restart_all(self) -> None:
         with self._running() as process:
             process.kill()
             self._start_process()
 
-    def _start_process(self, kept: Collection[str] = ()) -> None:
+    def _start_process(
+        self, kept: Collection[str] = (), *, release: Release | None = None, is_unused: bool = False
+    ) -> None:
+        """Replace the ended process. With `is_unused`, the release's modules are new, and have no state to discard."""
         before = self._code.own_globals() if self._real_io else {}
-        self._code.restart(kept, self.store)
+        if release is not None:
+            self._install(release)
+        if not is_unused:
+            self._code.restart(kept, self.store)
         if before:
             # Only now is it known which of the connections from the modules' import survive.
             disconnect(before[key] for key in before.keys() - self._code.own_globals().keys())
-        self._process = self._new_process()
+        with self._code.visible():
+            self._process = self._new_process()
 
     @recorded
     def drain(self) -> None:
@@ -479,19 +516,20 @@ class FakeEventInjector(Harness):
         return report
 
     def _for_replay(self, *, collect_garbage: bool) -> FakeEventInjector:
-        """Return an injector with this one's options, an empty cluster and new module globals."""
-        self._code.restart()
+        """Return an injector with this one's options and first release, an empty cluster and new module globals."""
+        code = self._all_code[0]
+        code.restart()
         injector = FakeEventInjector(
-            self._code,
+            code,
             copy_of(self._settings),
             self.seed,
             self._start,
-            namespaces=self._namespaces,
+            namespaces=self._given_namespaces,
             clients=self._clients,
             collect_garbage=collect_garbage,
             crds=self._crds,
             production_pruning=self._production_pruning,
-            production_rbac=self._authorizer is not None,
+            production_rbac=self._production_rbac,
             installation=self._initial_installation,
             real_io=self._real_io,
             real_timeout=self._real_timeout,

@@ -257,7 +257,9 @@ def replicas(request: pytest.FixtureRequest) -> "Iterator[Callable[..., testing.
 
 
 @contextlib.contextmanager
-def _factory[T](request: pytest.FixtureRequest, kind: Callable[..., T]) -> Iterator[Callable[..., T]]:
+def _factory[T: testing.FakeEventInjector | testing.ReplicaGroup](
+    request: pytest.FixtureRequest, kind: Callable[..., T]
+) -> Iterator[Callable[..., T]]:
     """Yield a factory of `kind` objects that uses the test's directory and random seed, and the ini options."""
     from opkit.testing._loading.load_once import module_names
     from opkit.testing._loading.sources import HandlerModules, locate, reject_further_handlers
@@ -280,6 +282,7 @@ def _factory[T](request: pytest.FixtureRequest, kind: Callable[..., T]) -> Itera
             handlers, beside=[request.path.parent], start=options.get("start"), load_once=load_once
         )
         one = kind(code, *args, **options)
+        one._project_crds = request.config.getini("opkit_crds")
         made.append(one)
         shown.append(one)
         return one

@@ -121,6 +121,8 @@ class NameResolver:
                 f'("kind", "name", "namespace"), not {shown}'
             )
         resource = self.resource(reference[0])
+        if isinstance(reference[0], Resource):  # a handle in a replay
+            resource = self._as_served(resource)
         namespace = reference[2] if len(reference) == 3 else "default"
         return Target(resource, reference[1], namespace if resource.namespaced else None)
 

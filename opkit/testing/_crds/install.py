@@ -1,7 +1,8 @@
 """Install a test's CRDs: those of `@opkit.resource` classes, those that it names, and those beside the handlers."""
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
+from typing import NamedTuple
 
 from opkit._apiserver.embedded.manifests import ManifestError
 from opkit._apiserver.store import ClusterStore
@@ -20,18 +21,21 @@ from opkit.errors import ApiError
 logger = get_logger("opkit.testing")
 
 
-def define(
-    store: ClusterStore, plan: Plan, paths: Iterable[Path], folders: Iterable[Path], used: Sequence[ResourceSelector]
-) -> None:
-    """
-    Install the CRDs of the operator's `@opkit.resource` classes, those in `paths`, and those found in `folders`.
+class ChosenCrds(NamedTuple):
+    by_name: dict[str, tuple[Path | None, Raw]]
+    """The CRDs to install, each with its file unless it comes from a class."""
+    named: list[tuple[Path, Raw]]
+    """The CRDs in the files that the test has named, including those that can't be installed."""
 
-    Of several with one name, the first is used. `used` are the resources that handlers name.
+
+def choose(plan: Plan, paths: Iterable[Path], folders: Iterable[Path]) -> ChosenCrds:
+    """
+    Return the CRDs of the operator's `@opkit.resource` classes, those in `paths`, and those found in `folders`.
+
+    Of several with one name, the first is used.
     """
     # Classes come first, because a CRD file of the same name was generated from one, and may be out of date.
-    chosen: dict[str, tuple[Path | None, Raw]] = {
-        one["metadata"]["name"]: (None, clone(one)) for one in plan.definitions
-    }
+    chosen: dict[str, tuple[Path | None, Raw]] = {one["metadata"]["name"]: (None, one) for one in plan.definitions}
     try:
         given = read_named_crds(paths, logger.warning)
         found = list(find_crds(folders, logger.warning))
@@ -46,14 +50,27 @@ def define(
     nearby.sort(key=lambda found: found[1]["metadata"]["name"] in foreign and is_generated(*found))
     for file, body in (*_usable(named), *nearby):
         chosen.setdefault(str(body["metadata"]["name"]), (file, body))
-    for name, (source, body) in chosen.items():
+    return ChosenCrds(chosen, named)
+
+
+def define(
+    store: ClusterStore, crds: ChosenCrds, used: Sequence[ResourceSelector], is_placeholder: Callable[[str], bool]
+) -> None:
+    """Create the CRDs, or replace those of the same name. `used` are the resources that handlers name."""
+    endpoint = store.endpoint_for(CRDS)
+    for name, (source, body) in crds.by_name.items():
+        manifest, existing = _without_version(clone(body)), store.find(endpoint, name)
         try:
-            store.create(store.endpoint_for(CRDS), _without_version(body))
+            if existing is None or is_placeholder(name):
+                store.create(endpoint, manifest)
+            else:
+                manifest["metadata"]["resourceVersion"] = str(existing.version)
+                store.replace(endpoint, name, None, manifest)
         except ApiError as error:
             message = f"the CRD {name} was rejected: {error}"
             raise ManifestError(f"{source}: {message}" if source else message + rejection_hint(body)) from error
     missing = [one for one in used if not one.select(store.resources())]
-    for file, body in named:
+    for file, body in crds.named:
         if not is_v1(body) and any(one.matches_kind(_resource_of(body)) for one in missing):
             raise ManifestError(
                 f"{file}: the CRD {body['metadata']['name']} has apiVersion {body.get('apiVersion')}, which "

@@ -50,9 +50,11 @@ class _Registration:
 
 
 class Collectors:
-    def __init__(self) -> None:
+    def __init__(self, earlier: Collectors | None = None) -> None:
+        """`earlier` belongs to another release. They replace each other's metrics, so one log must have the order."""
         self._class = _registry_class()
-        self._log: list[_Registration] = []
+        self._log: list[_Registration] = [] if earlier is None else earlier._log
+        self._first = len(self._log)
         self._imported: set[Any] = set()
 
     def restart(self) -> None:
@@ -113,7 +115,7 @@ class Collectors:
 
     def undo(self, start: int = 0) -> None:
         """Restore the replaced Prometheus collectors, and unregister those whose modules have been unloaded."""
-        for entry in reversed(self._log[start:]):
+        for entry in reversed(self._log[max(start, self._first) :]):
             if entry.replaced or _is_unloaded(entry.importer):
                 self._log.remove(entry)
                 with contextlib.suppress(KeyError, ValueError):  # the test has changed the registry since

@@ -15,7 +15,7 @@ import importlib
 import os
 import sys
 import weakref
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from importlib.abc import MetaPathFinder
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from importlib.util import spec_from_file_location
@@ -123,7 +123,7 @@ class _Loader(SourceFileLoader):
         before, self._before = self._before, {}
         super().exec_module(module)
         # Restore the patches now, so that modules that import from this one see them.
-        _carry_over(before, module)
+        _carry_over(before, module, _is_test_double)
         for name, value in before.items():
             if (f"{self.name}.{name}" in self._kept or f"*.{name}" in self._kept) and _is_shared(name, value):
                 vars(module)[name] = value
@@ -189,16 +189,23 @@ def replace_attributes(module: ModuleType, values: Mapping[str, Any]) -> None:
     vars(module).update(values)
 
 
-def _carry_over(old_attributes: Mapping[str, Any], target: Any) -> None:
+def copy_patches(old: ModuleType, new: ModuleType) -> None:
+    """Give a module the test's patches and mocks from another release's module, whose other code may differ."""
+    _carry_over(without_patches(old), new, lambda before, after: _is_mock(before) and not _is_mock(after))
+    for name, value in patches_of(old).items():
+        setattr(new, name, value)
+
+
+def _carry_over(old_attributes: Mapping[str, Any], target: Any, is_double: Callable[[Any, Any], bool]) -> None:
     """Copy the test doubles of rule 3 into a module that was executed again, and into its classes and objects."""
     for name, old in old_attributes.items():
         new = getattr(target, "__dict__", {}).get(name, _ABSENT)
-        if _is_test_double(old, new):
+        if is_double(old, new):
             # A frozen object rejects this. The test has patched it by other means.
             with contextlib.suppress(AttributeError, TypeError):
                 setattr(target, name, old)
         elif isinstance(target, ModuleType) and old is not new and _is_same_definition(type(old), type(new)):
-            _carry_over(dict(getattr(old, "__dict__", {})), new)
+            _carry_over(dict(getattr(old, "__dict__", {})), new, is_double)
 
 
 def _active_patches(module: ModuleType) -> dict[str, _Patch]:
@@ -249,11 +256,13 @@ def _literal_constants(module: ModuleType) -> Iterator[tuple[str, Any]]:
 
 def _is_test_double(old: Any, new: Any) -> bool:
     """Apply rule 3: the old value is a mock, or stands in for the function or class that the source defines."""
+    return _is_mock(old) or (isinstance(new, (FunctionType, type)) and not _is_same_definition(old, new))
+
+
+def _is_mock(value: Any) -> bool:
     # `autospec` and spies create a function with a `mock` attribute.
-    mock = getattr(old, "mock", None) if isinstance(old, FunctionType) else old
-    if isinstance(mock, NonCallableMock):
-        return True
-    return isinstance(new, (FunctionType, type)) and not _is_same_definition(old, new)
+    mock = getattr(value, "mock", None) if isinstance(value, FunctionType) else value
+    return isinstance(mock, NonCallableMock)
 
 
 def _is_same_definition(old: Any, new: Any) -> bool:

@@ -29,13 +29,14 @@ from opkit.testing._libraries.destination import Process, reading_during_import
 from opkit.testing._libraries.redirect import Redirect
 from opkit.testing._loading.collectors import Collectors
 from opkit.testing._loading.load_once import LoadOnce, ModuleNames, explaining_second_load
-from opkit.testing._loading.rerun import patches_of, replace_attributes, run_again, watch, without_patches
+from opkit.testing._loading.rerun import copy_patches, patches_of, replace_attributes, run_again, watch, without_patches
 from opkit.testing._time.wall_clock import WallClock
 lazy from opkit._apiserver.store import ClusterStore
 
 _KOPF_DECORATOR = re.compile(rb"@kopf\.")
 
 Source = str | Path | ModuleType
+_Resolved = Path | str | ModuleType
 Handlers = Source | Registry | Sequence[Source]
 Paths = str | os.PathLike[str] | Iterable[str | os.PathLike[str]] | None
 
@@ -46,17 +47,22 @@ class HandlerModules:
     def __init__(
         self,
         registry: Registry,
+        beside: Sequence[Path],
+        clock: WallClock,
+        once: LoadOnce,
+        collectors: Collectors,
+        sources: Sequence[_Resolved] = (),
         roots: Sequence[str] = (),
         load: Load | None = None,
-        collectors: Collectors | None = None,
         redirect: Redirect | None = None,
-        clock: WallClock | None = None,
-        once: LoadOnce | None = None,
     ) -> None:
-        self._once = once or LoadOnce(())
-        self.clock = clock or WallClock()
+        self.beside = beside
+        """The directories in which the test's relative paths are tried first."""
+        self._once = once
+        self.clock = clock
         self.redirect = redirect or Redirect()
-        self._collectors = collectors or Collectors()
+        self._collectors = collectors
+        self._sources = {one: _text_of(one) for one in sources}
         self.registry = registry
         self._roots = roots
         self._load = load
@@ -82,26 +88,58 @@ class HandlerModules:
         no handlers.
         """
         run_postponed_imports()
-        clock = WallClock(start)
-        once = LoadOnce(load_once)
+        return cls._of(handlers, beside, WallClock(start), LoadOnce(load_once), Collectors(), None)
+
+    @classmethod
+    def after(cls, earlier: Sequence[HandlerModules], handlers: Handlers, store: ClusterStore) -> HandlerModules:
+        """
+        Load another release like the earlier ones, with the test's patches of their modules of the same names.
+
+        The modules' clients read from `store`.
+        """
+        last = earlier[-1]
+        code = cls._of(handlers, last.beside, last.clock, last._once, Collectors(last._collectors), store)
+        patched = {name: module for one in earlier for name, module in one.modules().items()}
+        for name, module in code._load.modules.items() if code._load is not None else ():
+            if name in patched and not code._once.covers(name):  # such a module would keep them after the test
+                copy_patches(patched[name], module)
+        return code
+
+    @classmethod
+    def _of(
+        cls,
+        handlers: Handlers,
+        beside: Sequence[Path],
+        clock: WallClock,
+        once: LoadOnce,
+        collectors: Collectors,
+        store: ClusterStore | None,
+    ) -> HandlerModules:
         if isinstance(handlers, Registry):
-            return cls(handlers, clock=clock)
-        sources = [handlers] if isinstance(handlers, (str, os.PathLike, ModuleType)) else list(handlers)
-        folders = [*beside, *_folder_of_caller()]
-        collectors = Collectors()
+            return cls(handlers, beside, clock, once, collectors)
         load = Load(once.loader_for)
         try:
             with clock.following(), load.alone(), collectors.tracking(), once.active(), explaining_second_load():
-                wanted = [one for source in sources for one in _resolve_source(source, folders)]
+                wanted = _resolve(handlers, beside)
                 # The handlers are not known yet, but the modules may already create clients.
                 redirect = Redirect(takes_all=any(map(_uses_kopf, wanted)))
-                with redirect.active():
+                with redirect.active(), reading_during_import(store):
                     registry, roots = _load_handlers(wanted, load)
-                    return cls(registry, roots, load, collectors, redirect, clock, once)
+                    return cls(registry, beside, clock, once, collectors, wanted, roots, load, redirect)
         except BaseException:
             load.drop()
             collectors.undo()
             raise
+
+    @property
+    def name(self) -> str:
+        return ", ".join(str(getattr(one, "__name__", one)) for one in self._sources) or "a registry"
+
+    def is_loaded_from(self, handlers: Handlers) -> bool:
+        """Return whether these modules come from the same files, with the same text."""
+        if isinstance(handlers, Registry):
+            return handlers is self.registry
+        return bool(self._sources) and self._sources == {one: _text_of(one) for one in _resolve(handlers, self.beside)}
 
     @property
     def folders(self) -> list[Path]:
@@ -168,9 +206,12 @@ class HandlerModules:
 
         Their own API clients use the simulated cluster, on behalf of the operator process that `process` returns.
         """
-        modules = self._load.alone() if self._load is not None else contextlib.nullcontext()
-        with modules, self._collectors.tracking(), self.redirect.active(process), self._once.active():
+        with self.visible(), self._collectors.tracking(), self.redirect.active(process), self._once.active():
             yield
+
+    def visible(self) -> contextlib.AbstractContextManager[None]:
+        """Hide the modules of other tests and releases during a `with` block, because their names may be the same."""
+        return self._load.alone() if self._load is not None else contextlib.nullcontext()
 
     def close(self, *, restores_loaded: bool = True) -> None:
         """
@@ -208,11 +249,12 @@ class HandlerModules:
             return {}
         # Never execute a running test file again, even if it declares the handlers.
         running = {frame.f_code.co_filename for frame, _ in traceback.walk_stack(None)}
-        roots = [name for name in self._roots if file_of(sys.modules.get(name)) not in running]
-        return {**reached(roots), **self._load.modules}
+        with self.visible():
+            roots = [name for name in self._roots if file_of(sys.modules.get(name)) not in running]
+            return {**reached(roots), **self._load.modules}
 
 
-def _load_handlers(wanted: Sequence[Path | str | ModuleType], load: Load) -> tuple[Registry, list[str]]:
+def _load_handlers(wanted: Sequence[_Resolved], load: Load) -> tuple[Registry, list[str]]:
     """Execute the modules that the test has not imported. Return the handlers of all of them, and their names."""
     known = [_imported(one) for one in wanted]
     missing = [one for one, name in zip(wanted, known, strict=True) if name is None]
@@ -253,7 +295,13 @@ def _find(path: str | os.PathLike[str], folders: Sequence[Path]) -> Path:
     return next((folder / path for folder in folders if (folder / path).exists()), Path(path))
 
 
-def _resolve_source(source: Source, folders: Sequence[Path]) -> Sequence[Path | str | ModuleType]:
+def _resolve(handlers: Source | Sequence[Source], beside: Sequence[Path]) -> list[_Resolved]:
+    sources = [handlers] if isinstance(handlers, (str, os.PathLike, ModuleType)) else list(handlers)
+    folders = [*beside, *_folder_of_caller()]
+    return [one for source in sources for one in _resolve_source(source, folders)]
+
+
+def _resolve_source(source: Source, folders: Sequence[Path]) -> Sequence[_Resolved]:
     """Resolve the handlers argument of a test to a module, a list of files or a module name."""
     if isinstance(source, ModuleType):
         return [source]
@@ -264,14 +312,18 @@ def _resolve_source(source: Source, folders: Sequence[Path]) -> Sequence[Path | 
     return files_of([path]) if source.endswith(".py") and source not in sys.modules else [source]
 
 
-def _uses_kopf(wanted: Path | str | ModuleType) -> bool:
+def _uses_kopf(wanted: _Resolved) -> bool:
     """Return whether a handler file's text has a kopf decorator."""
+    return _KOPF_DECORATOR.search(_text_of(wanted)) is not None
+
+
+def _text_of(wanted: _Resolved) -> bytes:
     with contextlib.suppress(OSError):  # loading the file reports this
-        return isinstance(wanted, Path) and _KOPF_DECORATOR.search(wanted.read_bytes()) is not None
-    return False
+        return wanted.read_bytes() if isinstance(wanted, Path) else b""
+    return b""
 
 
-def _imported(wanted: Path | str | ModuleType) -> str | None:
+def _imported(wanted: _Resolved) -> str | None:
     """Return the module's name if the test has already imported it, otherwise `None`."""
     names = _names_of(wanted)
     for name in names:
@@ -287,7 +339,7 @@ def _imported(wanted: Path | str | ModuleType) -> str | None:
     return None
 
 
-def _names_of(wanted: Path | str | ModuleType) -> list[str]:
+def _names_of(wanted: _Resolved) -> list[str]:
     """Return the names under which a module or file is in `sys.modules`."""
     modules = sys.modules.copy()
     if not isinstance(wanted, Path):

@@ -7,10 +7,16 @@ from typing import Protocol
 
 from opkit._apiserver.webhooks.exchange import TIMED_OUT, Call, Outcome
 from opkit._core.api.body import Raw
+from opkit._registry.plan.plan import Plan
 from opkit.testing._cluster.edits import ClusterEdits
 from opkit.testing._cluster.recorder import Recorder
 
 REFUSED = "connect: connection refused"
+
+
+def can_answer(plan: Plan, call: Call) -> bool:
+    """Return whether a release has the webhook that a call is for."""
+    return any(one.path == call.path for one in plan.webhooks) or any(one.path == call.path for one in plan.conversions)
 
 
 class WebhookRoute(Protocol):

@@ -38,7 +38,7 @@ from opkit.testing._loading.load_once import ModuleNames
 from opkit.testing._loading.sources import HandlerModules, Handlers, Paths, reject_further_handlers
 from opkit.testing._operator.gates import Gates
 from opkit.testing._operator.process import PERIODIC, RESYNCS, Process
-from opkit.testing._operator.webhooks import REFUSED
+from opkit.testing._operator.webhooks import REFUSED, can_answer
 from opkit.testing._replicas.leases import Lease
 from opkit.testing._replicas.network import Network, NetworkConnection, SimulatedApiServer, Timeline
 from opkit.testing._replicas.replica import Replica
@@ -204,7 +204,7 @@ class ReplicaGroup(Harness):
 
     The arguments are those of `FakeEventInjector`, with these differences:
 
-    - All replicas share the handler modules, and therefore their global variables, unlike in a cluster.
+    - The replicas of a release share the handler modules, and therefore their global variables, unlike in a cluster.
     - Each replica gets a copy of `settings`. Without settings, several replicas elect a leader, as with
       `--leader-election single`.
     - `seed` also selects the network latencies. With 0, every message takes 10 ms.
@@ -275,12 +275,23 @@ class ReplicaGroup(Harness):
                 self.join()
 
     def join(self) -> Replica:
-        """Start another replica in a new pod, and return it."""
+        """Start another replica in a new pod, with the release that was applied last, and return it."""
         name = f"pod-{len(self._replicas)}"
         loop = self._new_loop(self._seed_of(name) if self.seed else 0)
-        replica = Replica(name, loop, self._network, self._recorder, self._new_process, self._running)
+        replica = Replica(
+            name, loop, self._network, self._recorder, self._code, self._upgrade, self._new_process, self._running
+        )
         self._replicas.append(replica)
         return replica
+
+    def _upgrade(self, handlers: Handlers | None, crds: Paths) -> HandlerModules:
+        # The replicas of a rolling update share their modules, so that one patch reaches all of them.
+        is_loaded = handlers is not None and self._code.is_loaded_from(handlers)
+        release = self._prepare(handlers, crds, self._code if is_loaded else None)
+        self._recorder.note("release", release)
+        with self._following_crds():
+            self._install(release)
+        return release.code
 
     def _seed_of(self, what: str) -> int:
         """Derive a seed from the group's seed and a replica's name, so that the replicas do not act in lockstep."""
@@ -288,7 +299,7 @@ class ReplicaGroup(Harness):
 
     def _new_process(self, replica: Replica) -> Process:
         observer = OverlapObserver(functools.partial(self._overlaps.check, replica))
-        registry = _with_election(self._code.registry) if self._elects else self._code.registry
+        registry = _with_election(replica._code.registry) if self._elects else replica._code.registry
         process = Process(
             loop=replica.loop,
             cluster=NetworkConnection(self.store, self._guesses, self.api, replica, observer.check_write),
@@ -315,13 +326,14 @@ class ReplicaGroup(Harness):
         running = [one for one in self._replicas if one.is_running]
         for replica in running:
             replica.kill()
-        self._code.restart(store=self.store)
+        for code in dict.fromkeys(one._code for one in self._replicas):
+            code.restart(store=self.store)
         for replica in running:
             replica.restart()
 
     def _deliver(self, call: exchange.Call, reply: Callable[[exchange.Outcome], None]) -> None:
-        """Send a webhook call over the network to the ready replicas in turn, as a Service does."""
-        ready = [one for one in self._replicas if one.process.serves_webhooks]
+        """Send a webhook call over the network to the ready replicas that have it, in turn, as a Service does."""
+        ready = [one for one in self._replicas if one.process.serves_webhooks and can_answer(one.operator.plan, call)]
         # A paused or partitioned pod fails its readiness probe.
         candidates = [one for one in ready if not one.is_stuck] or ready
         if not candidates:
@@ -346,7 +358,9 @@ class ReplicaGroup(Harness):
     def _run_until_done(self, request: exchange.Exchange[Any]) -> None:
         def has_started() -> bool:
             alive = [one for one in self._replicas if one.is_running and not one.is_paused]
-            return not alive or any(one.process.serves_webhooks for one in alive)
+            # An earlier release may lack the webhook.
+            latest = [one for one in alive if one._code is self._code and not one.is_stuck]
+            return not alive or any(one.process.serves_webhooks for one in latest or alive)
 
         with self._running():
             self._run_until(self.now + STARTUP_TIMEOUT, has_started)
@@ -472,13 +486,20 @@ class ReplicaGroup(Harness):
                     timeline.run_next()
                 else:
                     timeline.now = max(timeline.now, moment)
-                    first.run_due_work()
+                    with self._modules_of(first):
+                        first.run_due_work()
 
         call_outside_running_loop(run)
         overlap, self._overlaps.overlap = self._overlaps.overlap, None
         if overlap is not None:
             is_off = self[0].operator.settings.leader_election.mode is LeaderElectionMode.NONE
             raise Overlap(f"{overlap}{_NO_ELECTION if is_off else ''}\n{self.timeline(_LAST)}")
+
+    def _modules_of(self, replica: Replica) -> contextlib.AbstractContextManager[None]:
+        """Let a replica of an earlier release import its own modules, in place of those that `_running` activates."""
+        if replica._code is self._code:
+            return contextlib.nullcontext()
+        return replica._code.activated(self._running_process)
 
     def check_reconciled(self) -> None:
         """
@@ -488,8 +509,9 @@ class ReplicaGroup(Harness):
         """
         self._require_reconciles("check_reconciled")
         self.settle(allow_requeues=True)
-        if missing := self._request(lambda: list(self._served.missing(self.store, self._plan))):
-            lines = "\n  ".join(missing)
+        plans = [one.operator.plan for one in self._replicas if one.is_leader]  # a standby may run another release
+        if missing := self._request(lambda: [one for plan in plans for one in self._served.missing(self.store, plan)]):
+            lines = "\n  ".join(dict.fromkeys(missing))
             raise AssertionError(
                 f"these objects were not reconciled after their last change:\n  {lines}\n{self.timeline(_LAST)}"
             )

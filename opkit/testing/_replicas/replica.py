@@ -10,6 +10,7 @@ from opkit._core.reconcile.report import Call
 from opkit._core.reconcile.triggers import Trigger
 from opkit._runtime.operator import Operator
 from opkit.testing._cluster.recorder import Recorder, is_call_of
+from opkit.testing._loading.sources import HandlerModules, Handlers, Paths
 from opkit.testing._operator.process import Process
 from opkit.testing._replicas.network import Channel, Network
 from opkit.testing._time.loop import VirtualLoop
@@ -31,15 +32,24 @@ class Replica:
         loop: VirtualLoop,
         network: Network,
         recorder: Recorder,
+        code: HandlerModules,
+        upgrade: Callable[[Handlers | None, Paths], HandlerModules],
         make_process: Callable[[Replica], Process],
         running: Callable[[], contextlib.AbstractContextManager[None]],
     ) -> None:
-        """Start the process. `running` returns a context manager to enter whenever its handlers may run."""
+        """
+        Start the process. `running` returns a context manager to enter whenever its handlers may run.
+
+        `upgrade` installs a release in the cluster, and returns its modules.
+        """
         self.name = name
         self.loop = loop
         self.requests, self.replies = Channel(network), Channel(network)
         self._timeline = network.timeline
         self._recorder = recorder
+        self._code = code
+        """The modules of the release that this pod runs."""
+        self._upgrade = upgrade
         self._make_process = make_process
         self._installation: str | None = None
         """The value with which `restart` has replaced the group's installation."""
@@ -238,7 +248,8 @@ class Replica:
             self._recover(_RESTART, functools.partial(self._start_again, process))
 
     def _new_process(self) -> Process:
-        process = self._make_process(self)
+        with self._code.visible():
+            process = self._make_process(self)
         process.on_exit_for_restart(lambda: self._recover(_RESTART, functools.partial(self._start_again, process)))
         return process
 
@@ -246,12 +257,19 @@ class Replica:
         if self.process is process:  # otherwise it was already restarted
             self.restart()
 
-    def restart(self, *, installation: str | None = None) -> None:
+    def restart(self, *, handlers: Handlers | None = None, crds: Paths = None, installation: str | None = None) -> None:
         """
         Restart the container in the same pod, killing the process if it is still running.
 
         `installation` changes this replica's `OPKIT_INSTALLATION` from now on; an empty string unsets it.
+
+        `handlers` and `crds` are those of `FakeEventInjector.restart`. Only this replica and those that join later run
+        the new release, but its CRDs, webhooks and roles apply to the whole cluster.
         """
+        if handlers is not None:
+            self._code = self._upgrade(handlers, crds)
+        elif crds is not None:
+            self._upgrade(None, crds)
         if self.is_running:
             self.kill()
         else:

@@ -134,6 +134,11 @@ class Authorizer:
         self._remedies: set[str] = set()
         self._unreported: list[str] = []
 
+    def replace_roles(self, roles: GeneratedRoles) -> None:
+        """Check all later requests against another release's roles."""
+        self._roles = roles
+        self._remedies.clear()
+
     def check(self, request: Attributes, body: object = None) -> None:
         """Raise `Forbidden` unless the roles allow a request."""
         verb = self._denied_verb(request, body)

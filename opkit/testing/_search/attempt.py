@@ -100,9 +100,8 @@ class Attempt(Hooks):
         """The fields that count the states which the operator has seen, and so stay behind after an outage."""
         self._existed: set[Key] = set()
         self._own: set[Key] = set()
-        # kopf stores what a handler returns in the status, and does not call these after every change.
-        hosted = self._controls.plan.kopf_handlers
-        self._optional_results = {handler.name for handler in hosted if handler.kind in ("update", "field", "resume")}
+        self._optional_results: set[str] = set()
+        """The kopf handlers of any release so far that store results in the status, but don't run for every change."""
 
     # Faults at requests
 
@@ -217,6 +216,8 @@ class Attempt(Hooks):
         step = self._expectations.step_at(self._tracer.position)
         result = None
         self._check_progress()
+        if call.method == "restart" and (self.is_behind or self._tracer.position[0] == fault.missed_round):
+            raise AttemptSkipped(Rule.NEEDS_OPERATOR, "it replaces the release during the outage")
         if isinstance(fault, Outage) and self._tracer.position[0] == fault.missed_round:
             assert step is not None
             self._pass_outage(fault, step)
@@ -294,6 +295,8 @@ class Attempt(Hooks):
             raise AttemptSkipped(skip.rule, skip.evidence)
 
     def _compare(self) -> Comparison:
+        hosted = self._controls.plan.kopf_handlers
+        self._optional_results |= {one.name for one in hosted if one.kind in ("update", "field", "resume")}
         return self._expectations.compare(
             self._tracer.position, self._tracer.state(), self._optional_results, self._counters
         )

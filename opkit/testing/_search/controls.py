@@ -10,8 +10,10 @@ from opkit._apiserver.faults import FaultPlan
 from opkit._core.reconcile.triggers import Trigger
 from opkit._crd.library_objects import is_library_object
 from opkit._registry.plan.parts import Handler, KopfHandler
+from opkit._registry.plan.plan import Plan
 from opkit.testing._cluster.state import Key
 from opkit.testing._injector import FakeEventInjector
+from opkit.testing._loading.sources import HandlerModules
 from opkit.testing._operator.process import RESYNCS, Process, time_for_intervals
 from opkit.testing._real_io.loop import RealIOLoop
 from opkit.testing._requests.hooks import Hooks, MethodCall
@@ -24,11 +26,9 @@ class Controls:
     def __init__(self, injector: FakeEventInjector) -> None:
         self.injector = injector
         self.store = injector.store
-        self.plan = injector._plan
         self.recorder = injector._recorder
         self.loop = injector._loop
         self.real_io = self.loop if isinstance(self.loop, RealIOLoop) else None
-        self.code = injector._code
         self.guessed_crds = injector._guesses
         self.remote_hosts = injector._remote_hosts
 
@@ -49,6 +49,14 @@ class Controls:
         self.injector._random.seed(f"{self.injector.seed} {seed}")
 
     # Queries
+
+    @property
+    def plan(self) -> Plan:
+        return self.injector._plan
+
+    @property
+    def code(self) -> HandlerModules:
+        return self.injector._code
 
     @property
     def process(self) -> Process:

@@ -76,7 +76,6 @@ class Tracer(Hooks):
         self._tracing = tracing
         self._requests: collections.Counter[str] = collections.Counter()
         self._snapshot: tuple[int, State] = (0, {})
-        self._handler_files = {handler.file for handler in controls.handlers()}
         controls.store.version += 1000 * tracing.variation_seed
         controls.set_clock_ahead(tracing.delay)
         controls.attach(self)
@@ -136,7 +135,7 @@ class Tracer(Hooks):
     def on_request(self, request: ApiRequest) -> Interference | None:
         if self.current_method not in _STEPS_WITH_FAULTS or self.controls.store.webhooks.dispatcher.in_flight:
             return None
-        self.request_line = caller(self._handler_files)
+        self.request_line = caller({handler.file for handler in self.controls.handlers()})
         if not self.request_line and request.resource.kind_key in ACTIVITY_KINDS:
             return None  # a fault would only lose one of opkit's Events
         name = f"{request.verb}:{request.resource.plural}{f'.{request.subresource}' if request.subresource else ''}"
