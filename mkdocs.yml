@@ -140,6 +140,7 @@ nav:
       - Webhooks and two versions: samples/versioned/README.md
       - Route proxy: samples/route_proxy/README.md
       - Add-on: samples/addon/README.md
+      - Composer: samples/composer/README.md
       - ConfigMap mirror: samples/configmap_mirror/README.md
       - From kopf: samples/from_kopf/README.md
       - With the kubernetes client: samples/with_kubernetes_client/README.md

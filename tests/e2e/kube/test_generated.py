@@ -54,8 +54,8 @@ SPARE_FOR_LEASES = {"create leases"}
 
 
 def test_every_sample_is_covered():
-    # See test_addon.py, test_buckets.py, test_database.py, test_route_proxy.py and test_generated_webhooks.py.
-    elsewhere = ("addon", "buckets", "database", "route_proxy", "versioned")
+    # test_generated_webhooks.py runs the last one, and the others have a file of their own.
+    elsewhere = ("addon", "buckets", "composer", "database", "route_proxy", "versioned")
     assert {path.parent.name for path in SAMPLES.glob("*/handlers.py")} == {*SPARE, *elsewhere}
 
 

@@ -41,6 +41,8 @@ def test_sample_has_a_crd_and_an_object_for_each_resource(sample):
     kinds = {one["kind"] for one in documents(sample)}
     for resource in load([sample]).compile().resources:
         name, group, version = resource.resource.name, resource.resource.group, resource.resource.version
+        if resource.resource.is_wildcard:
+            continue  # the operator creates its CRDs
         if not group:
             assert "ConfigMap" in kinds
             continue

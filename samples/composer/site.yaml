@@ -1,0 +1,6 @@
+apiVersion: kinds.example.com/v1
+kind: Site
+metadata:
+  name: shop
+spec:
+  title: Books
