@@ -117,7 +117,7 @@ def _installation(plan: Plan, handlers: tuple[str, ...], given: dict[Option, Any
     if name is None:
         raise click.UsageError("no handler names a resource after which the operator could be named; pass --name")
     mode = _election_mode(given[table.LEADER_ELECTION], given[table.LEASE])
-    if mode is LeaderElectionMode.SHARDED and (problems := list(needing_one_leader(plan, "shards"))):
+    if mode == LeaderElectionMode.SHARDED and (problems := list(needing_one_leader(plan, "shards"))):
         raise RegistrationError(problems)
     has_only_webhooks = plan.has_only_webhooks
     if has_only_webhooks and mode not in (None, LeaderElectionMode.NONE):

@@ -32,7 +32,7 @@ class Release:
 
     def install_crds(self, store: ClusterStore, guesses: PlaceholderCrds) -> None:
         """Create or replace the release's CRDs, and guess the missing ones. Raises `ManifestError`."""
-        guesses._plan = self.plan
+        guesses.follow(self.plan)
         define(store, self.crds, named_resources(self.plan), guesses.is_placeholder)
         guesses.define_missing()
 
@@ -43,7 +43,5 @@ class Release:
             copy.restore(kind.key, record.body(), record.version, record.stored_as)
         copy.resume(store.version)
         copy.webhooks.converter.paths = store.webhooks.converter.paths
-        copied_guesses = PlaceholderCrds(copy, self.plan)
-        copied_guesses._made = dict(guesses._made)
-        self.install_crds(copy, copied_guesses)
+        self.install_crds(copy, guesses.copy_for(copy))
         return copy

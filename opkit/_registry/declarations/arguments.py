@@ -94,7 +94,8 @@ _ALL = (
     Argument(
         "trigger",
         "frozenset[opkit.Trigger]",
-        "The causes of this reconcile. For logs only: a level-triggered handler must not depend on them.",
+        "The causes of this reconcile. For logs only: a level-triggered handler must not depend on them. A task "
+        "instead gets an `opkit.TaskTrigger`, a function that queues a reconcile.",
         ArgumentGroup.RUN,
     ),
     Argument(

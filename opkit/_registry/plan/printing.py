@@ -89,6 +89,8 @@ def _controller_lines(controller: ControllerPlan) -> Iterator[str]:
             case "delete" if value is not None:
                 # Delete handlers are mistaken for finalizers, but they miss deletions while the operator is down.
                 yield _row("delete", f"{_handler(value)}, best effort, after deletion")
+            case "metrics_name" if controller.resource.is_wildcard:
+                yield _row("metrics", "controller= names each kind")
             case "metrics_name":
                 yield _row("metrics", f'controller="{value}"')
             case "default_filters":

@@ -56,6 +56,16 @@ class PlaceholderCrds:
         self._is_guessing = False
         store.on_new_crd = self._replace
 
+    def follow(self, plan: Plan) -> None:
+        """Use the names in another release's handlers from now on."""
+        self._plan = plan
+
+    def copy_for(self, store: ClusterStore) -> PlaceholderCrds:
+        """Return the placeholders of a copy of the cluster."""
+        copied = PlaceholderCrds(store, self._plan)
+        copied._made = dict(self._made)
+        return copied
+
     def define_missing(self) -> None:
         """Create a permissive CRD for each resource that the handlers name but the simulated cluster lacks."""
         for crd in self._plan.placeholder_crds:

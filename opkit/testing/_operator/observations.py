@@ -84,8 +84,8 @@ class Records(ClusterEdits):
         if ref is None:
             return [*writes]
         target = self._target(ref)
-        wanted = (target.resource, target.name, target.namespace)
-        return [write for write in writes if (write.resource, write.name, write.namespace) == wanted]
+        wanted = (target.resource.kind_key, target.name, target.namespace)
+        return [write for write in writes if (write.resource.kind_key, write.name, write.namespace) == wanted]
 
     def timeline(self, last: int | None = None) -> str:
         """

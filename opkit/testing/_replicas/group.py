@@ -20,6 +20,7 @@ from opkit._apiserver.storage.watchers import Selection
 from opkit._apiserver.store import ClusterStore
 from opkit._apiserver.webhooks import exchange
 from opkit._core.api.body import Raw, finalizers, identity, is_deleting, metadata, reference
+from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.api.selector import FieldSelector, LabelSelector
 from opkit._core.config.settings import LeaderElectionMode, Settings
 from opkit._core.reconcile.report import Call, Report
@@ -130,7 +131,7 @@ class ReconcileTracker(Observer):
 
     def missing(self, store: ClusterStore, plan: Plan) -> Iterator[str]:
         for one in plan.resources:
-            for found in one.resource.select(store.resources())[:1]:
+            for found in _reconciled_kinds(one.resource, plan, store.resources()):
                 endpoint = store.endpoint_for(found)
                 for record in store.list(endpoint, Selection()).records:
                     body = endpoint.decode(record)
@@ -152,6 +153,12 @@ class ReconcileTracker(Observer):
 def _generation(body: Raw) -> int:
     """Return 0 for a kind without a generation, so that any one reconcile counts as up to date."""
     return metadata(body).get("generation") or 0
+
+
+def _reconciled_kinds(name: ResourceSelector, plan: Plan, served: Sequence[Resource]) -> list[Resource]:
+    found = [resource for one in name.expand(served, {}) for resource in one.select(served)[:1]]
+    named = [one.resource for one in plan.resources if name.is_wildcard and not one.resource.is_wildcard]
+    return [resource for resource in found if not any(one.matches_kind(resource) for one in named)]
 
 
 def _is_wanted(body: Raw, resource: ResourcePlan, controller: ControllerPlan) -> bool:

@@ -70,12 +70,13 @@ class Controls:
         return {stream.resource for stream in self.injector._faults.streams()}
 
     def handlers(self) -> Iterator[Handler | KopfHandler]:
-        """Yield the handlers that are called for objects."""
+        """Yield the handlers that are called for objects, and the tasks."""
         for resource in self.plan.resources:
             yield from (controller.reconcile for controller in resource.controllers)
             yield from (controller.delete for controller in resource.controllers if controller.delete is not None)
             yield from (finalizer.handler for finalizer in resource.finalizers)
         yield from (handler for handler in self.plan.kopf_handlers if handler.target)
+        yield from self.plan.tasks
 
     def key_of(self, change: MethodCall) -> Key | None:
         """Return the object that one of the test's changes names, or `None` if it has manifests."""

@@ -234,9 +234,8 @@ class LookAhead(Hooks):
         self.has_looked = True
         states = [self._tracer.state()]
         limit = len(self._controls.recorder.calls) + _CALLS_AHEAD
-        has_timers = bool(self._controls.plan.kopf_handlers) or any(
-            resource.polls for resource in self._controls.plan.resources
-        )
+        plan = self._controls.plan
+        has_timers = bool(plan.kopf_handlers or plan.tasks) or any(resource.polls for resource in plan.resources)
 
         def goes_on() -> bool:
             if self._tracer.state() != states[-1]:

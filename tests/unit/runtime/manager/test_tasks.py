@@ -8,6 +8,8 @@ import time
 import pytest
 
 import opkit
+from opkit.testing import disturb
+from tests.support.sizes import cases
 
 WEBAPPS = "webapps.v1.example.com"
 
@@ -91,6 +93,38 @@ def test_an_overdue_lease_interrupts_it_until_the_renewal(replicas, registry, lo
 
     assert group.leader is leader
     assert log == [(event, log[0][1]) for event in ("start", "end", "start")]
+
+
+@pytest.mark.opkit_interleavings(cases(12))
+@pytest.mark.parametrize("is_async", [True, False])
+def test_no_task_writes_after_its_successor_under_random_faults(replicas, registry, is_async):
+    def note(fencing_token):
+        return {
+            **config_map(""),
+            "metadata": {"generateName": "by-", "namespace": "default"},
+            "data": {"token": str(fencing_token)},
+        }
+
+    async def in_loop(cluster, fencing_token):
+        while True:
+            await cluster.create(note(fencing_token))
+            await asyncio.sleep(2)
+
+    def plain(cluster, fencing_token, stopping):
+        while not stopping.wait(2):
+            cluster.create(note(fencing_token))
+
+    opkit.task(registry=registry)(in_loop if is_async else plain)
+    group = replicas(registry, n=2)
+    disturb(group, 120)
+    group.advance(60)
+    count = len(group.list("configmaps"))
+    group.advance(20)
+
+    notes = sorted(group.list("configmaps"), key=lambda one: int(one.metadata["resourceVersion"]))
+    tokens = [int(one["data"]["token"]) for one in notes]
+    assert tokens == sorted(tokens)
+    assert len(notes) - count in (9, 10, 11)  # exactly one task is running
 
 
 def test_a_task_that_goes_on_can_not_write_and_is_not_started_twice(replicas, registry):

@@ -1,8 +1,12 @@
 """Test that the controllers of `"*.group"` follow API discovery."""
 
+import random
+
 import pytest
 
 import opkit
+from opkit.testing import disturb
+from tests.support.sizes import cases
 from tests.unit.runtime.wildcards.kinds import ALL, GROUP, SHOPS, SITES, composer, config_map, crd, crd_of
 
 BOTH_WAYS = pytest.mark.parametrize("owns", ["*", ["configmaps"]], ids=["any", "named"])
@@ -336,6 +340,42 @@ def test_the_life_of_a_kind_survives_any_fault(event_injector, registry):
     op.settle()
     assert names(op) == []
     assert not op.exists(crd_of("sites"))
+
+
+@pytest.mark.opkit_interleavings(cases(12))
+def test_kinds_that_come_and_go_survive_faults_of_two_replicas(replicas, registry):
+    opkit.finalizer(ALL, name="example.com/cleanup", registry=registry)(lambda: None)
+    group, choose = replicas(composer(registry), n=2), random.Random(0).choice
+
+    def change():
+        kind = choose(["Site", "Shop", "Blog"])
+        definition, books = crd_of(f"{kind.lower()}s"), (f"{kind.lower()}s.v1.{GROUP}", "books")
+        if not group.exists(definition):
+            group.apply(crd(kind))
+            group.add(*books, spec={"text": "new"})
+        elif not group.get(definition).metadata.get("deletionTimestamp"):
+            choose(
+                [lambda: group.delete(definition), lambda: group.modify(books, {"spec": {"text": str(group.now)}})]
+            )()
+
+    disturb(group, 120, change=change)
+    group.check_reconciled()
+
+    plurals = [one.spec["names"]["plural"] for one in group.list("customresourcedefinitions")]
+    wanted = {f"{plural}-books": group.get(f"{plural}.v1.{GROUP}", "books").spec for plural in plurals}
+    assert {one.name: one["data"] for one in group.list("configmaps")} == wanted
+
+
+def test_check_reconciled_covers_each_kind(replicas, registry, mocker):
+    group = replicas(composer(registry), n=2)
+    group.apply(crd("Shop"))
+    group.apply(crd("Site"))
+    group.add(SHOPS, "books")
+    group.add(SITES, "books")
+    mocker.patch("opkit._workqueue.coordinator.Coordinator.add")  # a bug that loses every request
+
+    with pytest.raises(AssertionError, match=r"(?s)shops default/books.*sites default/books"):
+        group.check_reconciled()
 
 
 def test_it_converges(event_injector, registry):
