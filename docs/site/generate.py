@@ -31,6 +31,7 @@ ROLES = {
     "mapper, references": HandlerRole.SECONDARY,
     "poll": HandlerRole.POLL,
     "poll with each": HandlerRole.POLL_EACH,
+    "task": HandlerRole.TASK,
     "startup, shutdown, probe": HandlerRole.ACTIVITY,
     "validate": HandlerRole.VALIDATE,
     "mutate": HandlerRole.MUTATE,
