@@ -64,6 +64,7 @@ class Uncached(NamedTuple):
     precondition: Raw
     owner_uid: str
     has_origin: bool
+    has_group: bool
 
 
 class Planner(msgspec.Struct, eq=False):

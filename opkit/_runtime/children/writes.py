@@ -12,7 +12,15 @@ from collections.abc import Sequence
 import msgspec
 
 from opkit._core.api.body import Body, Raw, copy_json, identity, is_deleting, metadata, reference
-from opkit._core.api.marks import KEEP_ANNOTATION, OWNER_LABEL, PROVENANCE_ANNOTATION, annotation_of, is_kept
+from opkit._core.api.marks import (
+    DIGEST_ANNOTATION,
+    KEEP_ANNOTATION,
+    OWNER_LABEL,
+    PROVENANCE_ANNOTATION,
+    annotation_of,
+    group_of,
+    is_kept,
+)
 from opkit._core.api.owner_references import (
     AlreadyTaken,
     already_owned,
@@ -220,6 +228,10 @@ async def apply(
     if compared is None:
         await call.writer.read_if_unrelated(resource, name, namespace)
     lacked_origin = False
+    if ownership is not None and ownership.options.group is None and handled is not None and not manager:
+        for cached in call.writer.cached(resource, name, namespace):
+            if (synced := ownership.as_synced(cached)) is not None:
+                ownership, manifest = synced, _with_marks_of(cached, manifest, synced)
     if ownership is not None and ownership.options.group is None:
         if not manager and handled is not None and meta["ownerReferences"] == [owner_reference(handled.raw)]:
             unowned = {key: value for key, value in meta.items() if key != "ownerReferences"}
@@ -261,6 +273,14 @@ async def apply(
     if lacked_origin and annotation_of(stored, PROVENANCE_ANNOTATION) is not None:
         call.state.given_origin[identity(stored)] = None
     return Body.taking(copy_json(stored))
+
+
+def _with_marks_of(child: Raw, manifest: Raw, synced: Ownership) -> Raw:
+    """Return the manifest of a `cluster.apply` with all that `cluster.sync` has added to the stored child."""
+    marked = synced.prepared(manifest, child)
+    if (digest := annotation_of(child, DIGEST_ANNOTATION)) is not None:
+        marked["metadata"]["annotations"][DIGEST_ANNOTATION] = digest
+    return marked
 
 
 def skip(call: HandlerCall, comparisons: Sequence[Comparison]) -> list[Body]:
@@ -323,6 +343,8 @@ class ChildPlanner(Planner):
             return Attempt(self.ownership.with_origin(manifest), IF_ABSENT)
         if known.owner_uid != self.ownership.reference["uid"] or self.ownership.options.is_retained:
             return None
+        if known.has_group and self.ownership.options.group is None:
+            return None  # `plan` keeps the marks
         body = self.ownership.with_origin(manifest) if known.has_origin else manifest
         return Attempt(body, known.precondition)
 
@@ -353,6 +375,10 @@ class ChildPlanner(Planner):
             if wait is not None and (reason := await wait.find_reason(self.call.writer, request.body)):
                 raise wait.postpone(reason)
             return Attempt(ownership.with_origin(request.body), IF_ABSENT)
+        if request.handled is not None and (synced := ownership.as_synced(live)) is not None:
+            body = with_record(_with_marks_of(live, request.body, synced), request.manager)
+            complete = msgspec.structs.replace(request, body=body, is_complete=True)
+            return await ChildPlanner(self.call, synced).plan(complete, live)
         action, marks = await self.decide(live)
         body = ownership.with_origin(ownership.marked(request.body, action, live, marks.keep), action, marks)
         if action is WriteAction.USE:
@@ -380,7 +406,8 @@ class ChildPlanner(Planner):
         ownership, operator = self.ownership, self.call.state.author.operator
         is_owned = not ownership.options.is_retained and ownership.is_settled(manifest, child, operator)
         has_origin = None not in [annotation_of(sent, key) for key in ORIGIN_KEYS]
-        return Uncached(_pinned(response), self.ownership.reference["uid"] if is_owned else "", has_origin)
+        owner_uid = self.ownership.reference["uid"] if is_owned else ""
+        return Uncached(_pinned(response), owner_uid, has_origin, has_group=group_of(response) is not None)
 
     async def decide(self, live: Raw) -> tuple[WriteAction, Marks]:
         """Decide on an object that was just read, and report the result. Raises `AlreadyOwned` or `ApiError`."""

@@ -69,6 +69,23 @@ class Ownership(msgspec.Struct, eq=False):
         """Return whether this is a `cluster.apply` whose child needs `opkit/origin` to be adopted after a restore."""
         return self.options.group is None and self.options.controls
 
+    def as_synced(self, child: Raw) -> Ownership | None:
+        """
+        Return the ownership with which a `cluster.apply` keeps the marks of its field manager's `cluster.sync`.
+
+        Otherwise, the two would rewrite the child in turns. A Deployment would never stay ready, because each change of
+        an annotation increments its generation.
+        """
+        if not self.may_record_origin or annotation_of(child, record_key(self.manager)) is None:
+            return None
+        marks = self.marks_of(child, self.author.operator)
+        if marks.group is None or marks.synced_for is not Relation.OWNER:
+            return None
+        options = self.options._replace(group=marks.group, is_retained=marks.keep == RETAINED)
+        return msgspec.structs.replace(
+            self, options=options, author=self.author._replace(installation=marks.installation)
+        )
+
     def marks_of(self, child: Raw, operator: str) -> Marks:
         marks = read_marks(child, operator, self.owner, self.manager, recognizes_clones=True)
         if would_undo_users_keep(marks, self.options):

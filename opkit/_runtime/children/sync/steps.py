@@ -16,8 +16,8 @@ from msgspec.structs import replace
 
 from opkit._core.api.body import Body, Raw, identity, reference
 from opkit._core.api.children import DATA_KINDS, group_label_value
-from opkit._core.api.marks import GROUP_LABEL, KEEP_ANNOTATION, PARTS
-from opkit._core.api.owner_references import reference_to, references_of
+from opkit._core.api.marks import GROUP_LABEL, KEEP_ANNOTATION, PARTS, group_of
+from opkit._core.api.owner_references import controlling_uid, reference_to, references_of
 from opkit._core.api.protocol import Propagation
 from opkit._core.api.resource import Resource
 from opkit._kubemodel.field_sets import path_of
@@ -80,6 +80,8 @@ class Synced(msgspec.Struct, eq=False):
     """Set by the first retained child."""
     kinds: KindRecord | None = None
     """The owner's record of kinds, with `owns="*"`."""
+    applied: dict[ChildKey, tuple[Resource, Raw, str]] = {}
+    """The children that `cluster.apply` has written in this call, each with the group that it has stayed in."""
 
 
 class _Child(msgspec.Struct, eq=False):
@@ -146,6 +148,8 @@ class ChildSync:
                 children.append(self._prepare_cached(listed, label, adopt) or await self._prepare(listed, label, adopt))
             if self._synced.retention is not None and self._synced.retention.implied:
                 await self._retain_containers(children, self._synced.retention.implied, label, adopt)
+            if self._synced.applied:
+                await self._ungroup_applied(label, children)
             if not may_prune:
                 await self._reject_pruning(label, children)
             stored = await self._write_all(name, children)
@@ -173,6 +177,15 @@ class ChildSync:
                 await self._pruner_for(label, children).name_waiting(error, failures)
             raise
         return [pack(part, stored) for part in layout]
+
+    async def _ungroup_applied(self, label: str, children: Collection[_Child]) -> None:
+        """Take the children that the handler has applied, but not listed, out of a group, so that none is pruned."""
+        listed = {key_of(child.resource, child.manifest) for child in children} | self._synced.children.keys()
+        for key, (resource, manifest, group) in list(self._synced.applied.items()):
+            if key not in listed and group == label:
+                live = await writes.get(self._call, resource, manifest)
+                if live is not None and group_of(live) == label and self._call.uid == controlling_uid(live):
+                    await writes.patch_metadata(self._call, resource, live, {"labels": {GROUP_LABEL: None}})
 
     async def _prune(self, label: str, stored: Sequence[Body]) -> None:
         call = self._call
