@@ -164,8 +164,8 @@ def reconcile[F: Callable[..., Any]](
     - `default_filters`: `False` disables the default filters, so that only your own filters apply to updates.
     - `strategy`: which updates the default filters accept.
     - `owns`: secondary resources with owner references to this one. Their events reconcile the owner. Each is a
-      resource name, a class such as `V1Secret`, or an `opkit.watch(...)`. `"*"` stands for any other kind that
-      `cluster.sync` writes.
+      resource name, a class such as `V1Secret`, or an `opkit.watch(...)`. `"*"` stands for any other kind of
+      child that `cluster` writes.
     - `cross_namespace`: whether `cluster.sync` may write children in other namespaces, and cluster-scoped ones. A
       finalizer deletes them with their owner. An object there that opkit did not create is never changed.
     - `retry`: the retry policy for failed reconciles.

@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 from opkit._core.api.health import READY
-from opkit._core.api.marks import GROUP_LABEL
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.api.selector import FieldSelector, LabelSelector
 from opkit._core.api.watch import EVERYTHING, WatchOptions
@@ -44,7 +43,6 @@ from opkit._registry.plan.parts import (
     Reference,
     ResourcePlan,
     Secondary,
-    Watched,
 )
 from opkit._registry.predicates.expressions import function_name
 
@@ -210,7 +208,7 @@ class ResourceGroup:
             filters=compile_filters(declaration, filters, self.problems),
             when=compile_when(declaration, self.problems),
             owned=(*named, ANCHORS) if owned and checked["cross_namespace"] else named,
-            owned_any=next((_only_synced(one) for one in owned or () if one.resource == ANY_KIND), None),
+            owned_any=next((one for one in owned or () if one.resource == ANY_KIND), None),
             metadata_only=watch.metadata_only,
             **checked,
         )
@@ -339,11 +337,6 @@ class ResourceGroup:
             each=each,
             handler=compile_handler(declaration, HandlerRole.POLL_EACH if each else role, self.problems),
         )
-
-
-def _only_synced(owned: Watched) -> Watched:
-    """Limit a watch to the children that `cluster.sync` has written."""
-    return copy.replace(owned, watch=owned.watch._replace(label_selector=GROUP_LABEL))
 
 
 def _both(parse: Callable[[str], object], first: str | None, second: str | None) -> str | None:

@@ -103,7 +103,7 @@ def _controller_lines(controller: ControllerPlan) -> Iterator[str]:
             case "owned_any" if value:
                 yield _row(
                     "owns",
-                    "any kind that cluster.sync() writes" + ("; metadata only" if value.watch.metadata_only else ""),
+                    "any kind of child" + ("; metadata only" if value.watch.metadata_only else ""),
                 )
                 yield from (f"{line}, for *" for line in _filter_lines(value.filters))
             case "error_condition" if value:

@@ -10,8 +10,7 @@ from collections.abc import Collection, Iterable, Sequence, Set
 from typing import Any, NamedTuple, cast
 
 from opkit._core.api.body import Body, Raw, copy_json, identity, is_deleting, metadata, reference
-from opkit._core.api.marks import ANCHOR_LABEL, GROUP_LABEL, OWNER_LABEL
-from opkit._core.api.owner_references import reference_to
+from opkit._core.api.marks import OWNER_LABEL
 from opkit._core.api.protocol import Topology
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.api.watch import EVERYTHING, MetadataBody, Watch, WatchOptions, name_parts
@@ -559,7 +558,7 @@ class Secondaries:
         if response is not None and primary in self.missed_reads:
             self.missed_reads[primary].written.add(identity(response))
         if response is not None and _may_add_child(write):
-            self._warn_if_hidden(readers, write.resource, response, primary)
+            self._warn_if_hidden(readers, response)
             if written_by is not None and written_by[0] == self._scheduler.full_name:
                 if self.dynamic is not None:
                     self._unwatched_reads.replay(written_by[1], write.resource, readers)
@@ -568,11 +567,8 @@ class Secondaries:
         elif write.verb == "delete" and uid is not None and uid in self._unrefreshed:
             self.follow_ups.note_deleted(uid)
 
-    def _warn_if_hidden(self, readers: list[ObjectReader], resource: Resource, raw: Raw, uid: str | None) -> None:
+    def _warn_if_hidden(self, readers: list[ObjectReader], raw: Raw) -> None:
         """Warn once per resource about a written child that the selectors of all its watches exclude."""
-        if self.dynamic is not None and self.dynamic.covers(resource):
-            self._warn_if_not_synced(resource, raw, uid)
-            return
         owned = [one for one in readers if one.is_owned]
         for one in owned:
             if one.options.selects(raw):
@@ -585,22 +581,6 @@ class Secondaries:
                 raw.get("kind"),
                 reference(raw),
                 owned[0].options,
-            )
-
-    def _warn_if_not_synced(self, resource: Resource, raw: Raw, uid: str | None) -> None:
-        is_child = uid in self._unrefreshed and reference_to(raw, uid or "") is not None
-        if (
-            is_child
-            and {GROUP_LABEL, ANCHOR_LABEL}.isdisjoint(metadata(raw).get("labels") or ())
-            and resource.kind_key not in self._hidden
-        ):
-            self._hidden.add(resource.kind_key)
-            logger.warning(
-                'owns="*" covers only the children of cluster.sync(), so changes of %s %s trigger no reconcile, and '
-                "secondary() omits it. Write it with cluster.sync(), or add %r to owns=.",
-                raw.get("kind"),
-                reference(raw),
-                resource.kind_name,
             )
 
 

@@ -20,7 +20,7 @@ def target(spec): ...
 def test_check_prints_both_forms(folder, opkit_command):
     (folder / "handlers.py").write_text(HANDLERS)
     text = opkit_command("check").stdout
-    for said in ("any kind that cluster.sync() writes", "references *: target", "at least 5", 'each kind that "*"'):
+    for said in ("any kind of child", "references *: target", "at least 5", 'each kind that "*"'):
         assert said in text
     (resource,) = json.loads(opkit_command("check", "-o", "json").stdout)["plan"]["resources"]
     assert resource["controllers"][0]["owns"] == ["secrets", "*"]

@@ -258,7 +258,7 @@ def test_a_child_does_not_inherit_the_record(registry, event_injector):
     assert RECORD not in op.get("configmaps", "settings").annotations
 
 
-def test_someone_elses_object_is_not_taken_although_the_cache_omits_it(registry, event_injector):
+def test_someone_elses_object_is_not_taken(registry, event_injector):
     @opkit.reconcile(BUNDLES, owns="*", registry=registry)
     async def reconcile(spec, cluster):
         await cluster.sync(spec["objects"], adopt=False)
@@ -397,18 +397,6 @@ def test_a_run_follows_the_first_child_of_a_kind_that_was_found_missing(registry
 
     op = installed(event_injector(named(registry)))
     assert op.exists("configmaps", "settings")
-
-
-def test_a_child_that_is_not_synced_gets_a_warning(registry, event_injector, caplog):
-    @opkit.reconcile(BUNDLES, owns=["secrets", "*"], registry=registry)
-    async def reconcile(body, cluster):
-        await cluster.sync([ACCOUNT])
-        await cluster.apply(SECRET, owner=body)
-        await cluster.apply(CONFIG, owner=body)
-
-    installed(event_injector(named(registry)))
-    (message,) = caplog.messages
-    assert "covers only the children of cluster.sync(), so changes of ConfigMap default/settings" in message
 
 
 def test_concurrent_groups_record_their_kinds_in_turn(registry, event_injector):
