@@ -236,6 +236,11 @@ class Reports:
                 APPLY_SET_LABEL,
             )
 
+    def unwatched(self, kind: str, error: ApiError) -> None:
+        """Warn about a child that is written although `owns="*"` can't cover it, once for each kind."""
+        if self._is_new(kind, "unwatched"):
+            logger.warning("Changes of a %s trigger no reconcile, because %s.", kind, error.message.rstrip(". "))
+
     def selects_left_out_label(self, kind: str, label: str) -> None:
         """Warn about a list that would miss the handler's own children, once for each kind."""
         if self._is_new(kind, label):

@@ -23,7 +23,7 @@ from opkit.errors import ApiError, Forbidden, InvalidValue, NotFound, NotSynced
 
 
 class KindRecord:
-    """Serve the `cluster.sync` calls of one handler call."""
+    """Serve the writes of one handler call."""
 
     def __init__(self, call: ObjectCall, dynamic: DynamicKinds) -> None:
         self._call = call
@@ -50,8 +50,8 @@ class KindRecord:
                     types[api_version, kind] = None
         if len(self._types) > MAX_KINDS:
             raise InvalidValue(
-                f"cluster.sync(): the children have {len(self._types)} kinds, but an object can own at most "
-                f"{MAX_KINDS}; divide them among several objects"
+                f"the children have {len(self._types)} kinds, but an object can own at most {MAX_KINDS}; divide them "
+                "among several objects"
             )
         await self._outside.warn_without_record()
         known, server = self._call.state.resources, self._call.writer.server
@@ -95,6 +95,18 @@ class KindRecord:
             if self._call.is_reconciling:
                 raise
             return True  # a delete handler may still write a retained child
+
+    async def add_one(self, resource: Resource, manifest: Raw) -> None:
+        """Watch and record the kind of a child that is about to be written without `sync`. Raises `ApiError`."""
+        await self.watch_all([manifest])
+        try:
+            self.check(resource, manifest)
+            await self.add([resource])
+        except ApiError as error:
+            # Such a child is never pruned, so the permission to write it is enough.
+            if error.status not in (400, 403):
+                raise
+            self._call.state.reports.unwatched(resource.kind, error)
 
     async def _settle(self) -> None:
         """After a successful reconcile, remove the unlisted kinds that certainly have no child."""

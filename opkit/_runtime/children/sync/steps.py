@@ -25,7 +25,7 @@ from opkit._logging import get_logger
 from opkit._redaction.frames import hides_variables
 from opkit._runtime.apply.no_op_applies import Comparison
 from opkit._runtime.children import comparer, writes
-from opkit._runtime.children.call import CRD_KIND, Definitions, ObjectCall
+from opkit._runtime.children.call import CRD_KIND, Definitions, ObjectCall, Reach
 from opkit._runtime.children.collector_wait import FinalizerPostponed
 from opkit._runtime.children.copies import remove_applied_finalizers, without_copies
 from opkit._runtime.children.reports import describe
@@ -72,7 +72,7 @@ _AFTER_CANCELLATION = 2.0
 
 
 class Synced(msgspec.Struct, eq=False):
-    """Collect the groups and the children that one handler call has passed to `cluster.sync`."""
+    """Collect the groups and the children that one handler call has written."""
 
     groups: set[str] = set()
     children: dict[ChildKey, ChildOptions] = {}
@@ -82,6 +82,11 @@ class Synced(msgspec.Struct, eq=False):
     """The owner's record of kinds, with `owns="*"`."""
     applied: dict[ChildKey, tuple[Resource, Raw, str]] = {}
     """The children that `cluster.apply` has written in this call, each with the group that it has stayed in."""
+
+    def record_of(self, call: ObjectCall, reach: Reach) -> KindRecord:
+        if self.kinds is None:
+            self.kinds = KindRecord(call, reach.owning_any[0])
+        return self.kinds
 
 
 class _Child(msgspec.Struct, eq=False):
@@ -106,9 +111,7 @@ class ChildSync:
         self._call = call
         self._state = call.state
         self._synced = synced
-        if synced.kinds is None and reach.owning_any:
-            synced.kinds = KindRecord(call, reach.owning_any[0])
-        self._kinds = synced.kinds
+        self._kinds = synced.record_of(call, reach) if reach.owning_any else None
         self._manifests: list[Listed] = []
         self._reference = owner_reference(call.raw)
         self._earlier_crds = Definitions()

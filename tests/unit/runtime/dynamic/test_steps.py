@@ -13,7 +13,7 @@ WEB = ("deployments.apps", SERVER["metadata"]["name"])
 SETTINGS = ("configmaps", "settings")
 
 
-@pytest.fixture(params=[["deployments.apps", "configmaps", "secrets"]], ids=["named"])
+@pytest.fixture(params=[["deployments.apps", "configmaps", "secrets"], "*"], ids=["named", "any"])
 def owns(request):
     return request.param
 
