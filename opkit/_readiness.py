@@ -6,6 +6,7 @@ from typing import Any
 from opkit._core.api.health import ABNORMAL_IF_TRUE
 from opkit._crd.library_objects import LibraryObject
 from opkit._crd.objects import Object, body_of
+from opkit._kubemodel.builtin_resources import BUILTIN_RESOURCES
 
 _Map = Mapping[str, Any]
 
@@ -25,6 +26,7 @@ def is_ready(body: Mapping[str, Any] | Object | LibraryObject | None) -> bool:
     - A Service is ready at once, except that a load balancer needs an address.
     - A CRD is ready when it is established, unless its names are rejected. An APIService is ready when it is
       available, and a Namespace when it is active.
+    - An object of a built-in kind that has no status, such as a ConfigMap or a Role, is ready at once.
     - Any other object is ready when its `Ready` condition is true, neither `Reconciling` nor `Stalled` is, and any
       `status.observedGeneration` equals its generation.
 
@@ -136,6 +138,11 @@ def _namespace(body: _Map) -> bool:
     return _map(body, "status").get("phase") == "Active"
 
 
+def _without_status(body: _Map) -> bool:
+    # A review, such as a TokenReview, has a status although it has no such subresource.
+    return not body.get("status")
+
+
 def _has_ready_condition(body: _Map) -> bool:
     generation = _number(_map(body, "metadata"), "generation")
     # A restored status can be ahead, because the generation starts again at 1.
@@ -147,6 +154,7 @@ def _has_ready_condition(body: _Map) -> bool:
 
 
 _CHECKS: dict[tuple[str, str], Callable[[_Map], bool]] = {
+    **{(one.group, one.kind): _without_status for one in BUILTIN_RESOURCES if one.kind and not one.has_status},
     ("apps", "Deployment"): _deployment,
     ("apps", "StatefulSet"): _stateful_set,
     ("apps", "DaemonSet"): _daemon_set,

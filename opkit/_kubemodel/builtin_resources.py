@@ -7,8 +7,8 @@ List the built-in resources of the Kubernetes releases since 1.20.
 from typing import NamedTuple
 
 # Each group is followed by its resources: plural, kind, versions, flags and short names. `-` stands for none.
-# Only the resources of the simulated server have versions (best first), and only those without p have the flags s, r, g
-# and a. A resource has a kind if the `kubernetes` client has a model for it. A hint for a misspelled name suggests the
+# Only the resources of the simulated server have versions (best first), and only those without p have the flags r and
+# a. A resource has a kind if the `kubernetes` client has a model for it. A hint for a misspelled name suggests the
 # first similar row.
 #
 #   c  cluster-scoped
@@ -42,16 +42,16 @@ core
   serviceaccounts                    ServiceAccount                    v1     w      sa
   services                           Service                           v1     saw    svc
 admissionregistration.k8s.io
-  mutatingadmissionpolicies          MutatingAdmissionPolicy           v1     cp     -
-  mutatingadmissionpolicybindings    MutatingAdmissionPolicyBinding    v1     cp     -
-  validatingadmissionpolicies        ValidatingAdmissionPolicy         v1     cp     -
-  validatingadmissionpolicybindings  ValidatingAdmissionPolicyBinding  v1     cp     -
+  mutatingadmissionpolicies          MutatingAdmissionPolicy           v1     cgp    -
+  mutatingadmissionpolicybindings    MutatingAdmissionPolicyBinding    v1     cgp    -
+  validatingadmissionpolicies        ValidatingAdmissionPolicy         v1     csgp   -
+  validatingadmissionpolicybindings  ValidatingAdmissionPolicyBinding  v1     cgp    -
   mutatingwebhookconfigurations      MutatingWebhookConfiguration      v1     cg     -
   validatingwebhookconfigurations    ValidatingWebhookConfiguration    v1     cg     -
 apiextensions.k8s.io
   customresourcedefinitions          CustomResourceDefinition          v1     csgw   crd,crds
 apiregistration.k8s.io
-  apiservices                        APIService                        v1     cp     -
+  apiservices                        APIService                        v1     csp    -
 apps
   controllerrevisions                ControllerRevision                v1     w      -
   daemonsets                         DaemonSet                         v1     sgaw   ds
@@ -74,10 +74,10 @@ batch
   cronjobs                           CronJob                           v1     sgaw   cj
   jobs                               Job                               v1     sgaw   -
 certificates.k8s.io
-  certificatesigningrequests         CertificateSigningRequest         v1     cwp    csr
+  certificatesigningrequests         CertificateSigningRequest         v1     cswp   csr
   clustertrustbundles                ClusterTrustBundle                v1     cp     -
   signers                            -                                 -      cu     -
-  podcertificaterequests             PodCertificateRequest             v1     p      -
+  podcertificaterequests             PodCertificateRequest             v1     sp     -
 coordination.k8s.io
   leasecandidates                    LeaseCandidate                    -      -      -
   leases                             Lease                             v1     -      -
@@ -93,16 +93,16 @@ extensions
   podsecuritypolicies                -                                 -      cx     psp
   replicasets                        -                                 -      x      -
 flowcontrol.apiserver.k8s.io
-  flowschemas                        FlowSchema                        v1     cp     -
-  prioritylevelconfigurations        PriorityLevelConfiguration        v1     cp     -
+  flowschemas                        FlowSchema                        v1     csgp   -
+  prioritylevelconfigurations        PriorityLevelConfiguration        v1     csgp   -
 internal.apiserver.k8s.io
-  storageversions                    StorageVersion                    -      c      -
+  storageversions                    StorageVersion                    -      cs     -
 metrics.k8s.io
   nodes                              -                                 -      c      -
   pods                               -                                 -      -      -
 networking.k8s.io
   ipaddresses                        IPAddress                         v1     cp     ip
-  servicecidrs                       ServiceCIDR                       v1     cp     -
+  servicecidrs                       ServiceCIDR                       v1     csp    -
   clustercidrs                       -                                 -      cx     -
   ingressclasses                     IngressClass                      v1     cgw    -
   ingresses                          Ingress                           v1     sgw    ing
@@ -118,30 +118,30 @@ rbac.authorization.k8s.io
   rolebindings                       RoleBinding                       v1     -      -
   roles                              Role                              v1     -      -
 resource.k8s.io
-  deviceclasses                      DeviceClass                       v1     cp     -
-  devicetaintrules                   DeviceTaintRule                   v1     cp     -
-  resourcepoolstatusrequests         ResourcePoolStatusRequest         -      c      -
-  resourceslices                     ResourceSlice                     v1     cp     -
-  resourceclaims                     ResourceClaim                     v1     p      -
+  deviceclasses                      DeviceClass                       v1     cgp    -
+  devicetaintrules                   DeviceTaintRule                   v1     csgp   -
+  resourcepoolstatusrequests         ResourcePoolStatusRequest         -      cs     -
+  resourceslices                     ResourceSlice                     v1     cgp    -
+  resourceclaims                     ResourceClaim                     v1     sp     -
   resourceclaimtemplates             ResourceClaimTemplate             v1     p      -
   podschedulingcontexts              -                                 -      x      -
   resourceclaimparameters            -                                 -      x      -
   resourceclasses                    -                                 -      cx     -
   resourceclassparameters            -                                 -      x      -
 scheduling.k8s.io
-  compositepodgroups                 CompositePodGroup                 -      x      -
-  podgroups                          PodGroup                          -      x      -
+  compositepodgroups                 CompositePodGroup                 -      sx     -
+  podgroups                          PodGroup                          -      sx     -
   workloads                          Workload                          -      x      -
   priorityclasses                    PriorityClass                     v1     cgw    pc
 storage.k8s.io
-  csidrivers                         CSIDriver                         v1     cp     -
-  csinodes                           CSINode                           v1     cp     -
-  volumeattachments                  VolumeAttachment                  v1     cp     -
+  csidrivers                         CSIDriver                         v1     cgp    -
+  csinodes                           CSINode                           v1     csp    -
+  volumeattachments                  VolumeAttachment                  v1     csp    -
   volumeattributesclasses            VolumeAttributesClass             v1     cp     vac
   csistoragecapacities               CSIStorageCapacity                v1     p      -
   storageclasses                     StorageClass                      v1     cw     sc
 storagemigration.k8s.io
-  storageversionmigrations           StorageVersionMigration           v1     cp     -
+  storageversionmigrations           StorageVersionMigration           v1     csp    -
 """
 
 

@@ -120,7 +120,14 @@ def test_replicas_default_to_one(kind):
         ("v1", "Service", {}, None, True),
         ("v1", "Service", {"type": "LoadBalancer"}, {"loadBalancer": {}}, False),
         ("v1", "Service", {"type": "LoadBalancer"}, {"loadBalancer": {"ingress": [{"ip": "192.0.2.1"}]}}, True),
-        ("v1", "ConfigMap", None, None, False),
+        ("v1", "ConfigMap", None, None, True),
+        ("rbac.authorization.k8s.io/v1", "ClusterRoleBinding", None, None, True),
+        ("node.k8s.io/v1", "RuntimeClass", None, None, True),
+        ("networking.k8s.io/v1", "NetworkPolicy", {}, {}, True),
+        ("networking.k8s.io/v1", "Ingress", {}, None, False),
+        ("certificates.k8s.io/v1", "CertificateSigningRequest", {}, None, False),
+        ("authentication.k8s.io/v1", "TokenReview", {}, {"authenticated": False}, False),
+        ("example.com/v1", "ConfigMap", None, None, False),
         ("example.com/v1", "Service", {}, {}, False),
         ("example.com/v1", "Deployment", {}, {"conditions": [READY]}, True),
         ("example.com/v1", "Shop", {}, {"conditions": [{**READY, "status": "Unknown"}]}, False),
@@ -228,3 +235,22 @@ def test_handler_can_pass_its_body_or_typed_object(event_injector):
     op.trigger(shop)
     op.settle()
     assert seen == [(False, False), (True, True)]
+
+
+def test_a_model_of_a_kind_without_a_status_is_ready():
+    client = pytest.importorskip("kubernetes", minversion="37").client
+    assert opkit.is_ready(client.V1ServiceAccount(metadata=client.V1ObjectMeta(name="a")))
+
+
+def test_a_typed_argument_of_a_kind_without_a_status_is_ready(event_injector):
+    client = pytest.importorskip("kubernetes", minversion="37").client
+    registry, seen = opkit.Registry(), []
+
+    @opkit.reconcile(client.V1ConfigMap, registry=registry)
+    async def reconcile(config_map: client.V1ConfigMap):
+        seen.append(opkit.is_ready(config_map))
+
+    op = event_injector(registry)
+    op.add("configmaps", "a")
+    op.settle()
+    assert seen == [True]

@@ -10,6 +10,7 @@ import pytest
 from opkit._apiserver.kinds.builtin_kinds import builtin_kinds, plain_storage_kinds
 from opkit._cli import main
 from opkit._generate import builtin_api
+from opkit._kubemodel.builtin_resources import BUILTIN_RESOURCES
 from tests.support.client import Api, eventually
 from tests.support.internals import free_port
 
@@ -63,6 +64,13 @@ def test_the_simulated_server_has_each_kind_that_is_stored(admin):
     kinds = (*builtin_kinds(), *plain_storage_kinds())
     resources = [one for kind in kinds for one in kind.resources if "watch" in one.verbs]
     assert {(one.group, one.version, one.plural, one.kind, one.namespaced) for one in resources} == stored
+
+
+@pytest.mark.kube_version("==1.37")
+def test_the_kinds_with_a_status_are_known(admin):
+    names = {(group, one["name"]) for group, _, one in served(admin)}
+    known = [one for one in BUILTIN_RESOURCES if (one.group, one.plural) in names]
+    assert [one.plural for one in known if one.has_status != ((one.group, f"{one.plural}/status") in names)] == []
 
 
 @pytest.mark.kube_version("==1.37")
