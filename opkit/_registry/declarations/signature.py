@@ -421,7 +421,7 @@ class HandlerRole(enum.Enum):
         return self not in (HandlerRole.SECONDARY, HandlerRole.REFERENCES, HandlerRole.ACTIVITY, HandlerRole.CONVERT)
 
 
-_WEBHOOK = names(ArgumentGroup.OBJECT) | {"logger", "settings"}
+_WEBHOOK = names(ArgumentGroup.OBJECT, ArgumentGroup.OPERATOR)
 _RUN = names(ArgumentGroup.OBJECT, ArgumentGroup.OPERATOR, ArgumentGroup.RUN, ArgumentGroup.API)
 
 _KNOWN = {

@@ -18,7 +18,7 @@ from opkit._runtime.handlers.blocking_cluster import BlockingCluster
 from opkit._runtime.handlers.cluster import Cluster
 from opkit._runtime.handlers.patch import Patch
 from opkit._runtime.handlers.run import OBJECT_MAKERS, Calls, ObjectSource, note_foreign_kind
-from opkit._runtime.handlers.values import UserInfo
+from opkit._runtime.handlers.values import Memo, UserInfo
 from opkit._runtime.writer.writer import Writer
 
 logger = get_logger("opkit.objects")
@@ -46,8 +46,8 @@ class WebhookSource(ObjectSource):
     is_webhook = True
     logger: logging.LoggerAdapter[logging.Logger]
 
-    def __init__(self, handler: Handler, raw: Raw, resource: Resource, settings: Settings) -> None:
-        super().__init__(raw, resource, f"the webhook {handler.name}", settings=settings)
+    def __init__(self, handler: Handler, raw: Raw, resource: Resource, settings: Settings, memo: Memo) -> None:
+        super().__init__(raw, resource, f"the webhook {handler.name}", settings=settings, memo=memo)
         self.handler = handler
         note_foreign_kind(handler, self)
 
@@ -65,6 +65,7 @@ class AdmissionSource(WebhookSource):
         webhook: AdmissionWebhook,
         request: Raw,
         settings: Settings,
+        memo: Memo,
         writer: Writer,
     ) -> None:
         self.operation: str = request["operation"].lower()
@@ -74,7 +75,7 @@ class AdmissionSource(WebhookSource):
         # For a Namespace, the request has its name as the namespace.
         self.namespace = (request.get("namespace") or None) if (group, plural) != ("", "namespaces") else None
         resource = Resource(group, named["version"], plural, request["kind"]["kind"], namespaced=bool(self.namespace))
-        super().__init__(webhook.handler, raw, resource, settings)
+        super().__init__(webhook.handler, raw, resource, settings, memo)
         self.role = HandlerRole.MUTATE if webhook.kind == "mutate" else HandlerRole.VALIDATE
         self.proposes_status = self.operation == "create" or request.get("subResource") == "status"
         self.request = request

@@ -17,6 +17,7 @@ from opkit._crd.write_back.readings import ObjectReadings
 from opkit._crd.write_back.snapshots import take_snapshot
 from opkit._registry.plan.parts import AdmissionWebhook, ConversionWebhook
 from opkit._runtime.handlers.invoker import Invoker
+from opkit._runtime.handlers.values import Memo
 from opkit._runtime.webhooks.arguments import WebhookSource
 
 _CHANGEABLE = ("labels", "annotations")
@@ -25,7 +26,9 @@ Convert = Callable[[Raw, str], Awaitable[Raw]]
 """A function that converts an object to an `apiVersion`."""
 
 
-async def convert(webhook: ConversionWebhook, raw: Raw, api_version: str, settings: Settings, invoker: Invoker) -> Raw:
+async def convert(
+    webhook: ConversionWebhook, raw: Raw, api_version: str, settings: Settings, memo: Memo, invoker: Invoker
+) -> Raw:
     """Return an object in another API version. Raises `LookupError` for an unknown version, or a function's error."""
     (group, _, source), (wanted, _, target) = raw["apiVersion"].rpartition("/"), api_version.rpartition("/")
     route = webhook.route(source, target) if group == wanted == webhook.group else None
@@ -34,7 +37,7 @@ async def convert(webhook: ConversionWebhook, raw: Raw, api_version: str, settin
     for step in route:
         is_namespaced = bool(metadata(raw).get("namespace"))
         resource = Resource(group, step.source, webhook.plural, str(raw.get("kind")), namespaced=is_namespaced)
-        arguments = WebhookSource(step.handler, raw, resource, settings)
+        arguments = WebhookSource(step.handler, raw, resource, settings, memo)
         result = await invoker.call(step.handler, arguments)
         if _is_spec(result, arguments):
             raise TypeError(f"{step.handler.name}() returned the spec; return the whole body, or dict(spec=spec)")

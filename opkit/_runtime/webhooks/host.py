@@ -24,6 +24,7 @@ from opkit._registry.plan.parts import AdmissionWebhook, ConversionWebhook
 from opkit._registry.plan.plan import Plan
 from opkit._registry.predicates.kopf_state import KopfState
 from opkit._runtime.handlers.invoker import Invoker
+from opkit._runtime.handlers.values import Memo
 from opkit._runtime.webhooks import admission, conversion, deletion, reviews
 from opkit._runtime.webhooks.arguments import AdmissionSource
 from opkit._runtime.webhooks.mutation import find_mistake
@@ -45,6 +46,8 @@ class Components:
     """Group the parts of a running operator that webhook handlers need."""
 
     settings: Settings
+    memo: Memo
+    """The memo of the startup handlers, which all webhook calls share."""
     cluster: ClusterApi
     writer: Writer
     """A writer that only reads, and is independent of leadership and of the caches."""
@@ -131,7 +134,7 @@ class WebhookHost:
                 own, convert = request, functools.partial(self._convert_one, parts, request["resource"])
                 if conversion.is_skewed(webhook, request):
                     own = await conversion.converted_request(request, str(webhook.resource.version), convert)
-                source = AdmissionSource(webhook, own, parts.settings, parts.writer)
+                source = AdmissionSource(webhook, own, parts.settings, parts.memo, parts.writer)
                 try:
                     operations = await admission.admit(webhook, source, parts.invoker)
                 except (Denied, ExceptionGroup) as error:
@@ -164,7 +167,7 @@ class WebhookHost:
                 isinstance(webhook, ConversionWebhook)
                 and webhook.name == f"{resource['resource']}.{resource.get('group')}"
             ):
-                return await conversion.convert(webhook, raw, api_version, parts.settings, parts.invoker)
+                return await conversion.convert(webhook, raw, api_version, parts.settings, parts.memo, parts.invoker)
         raise LookupError(
             f"the API server sent {raw.get('apiVersion')}, but the handler takes {api_version} and nothing converts "
             "it; apply the webhook configuration that matches this version of the operator"
@@ -178,7 +181,9 @@ class WebhookHost:
             async with asyncio.timeout(limit) as deadline:
                 for raw in objects:
                     parts = await self.wait_until_ready()
-                    converted.append(await conversion.convert(webhook, raw, api_version, parts.settings, parts.invoker))
+                    converted.append(
+                        await conversion.convert(webhook, raw, api_version, parts.settings, parts.memo, parts.invoker)
+                    )
         except (Exception, SystemExit, asyncio.CancelledError) as error:
             _raise_if_cancelled(error)
             raw = objects[len(converted)]

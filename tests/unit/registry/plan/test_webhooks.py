@@ -102,11 +102,10 @@ def test_two_webhooks_cannot_share_a_name(registry):
     assert "name this one with name=" in problem(registry)
 
 
-@pytest.mark.parametrize("argument", ["patch", "memo", "secondary"])
+@pytest.mark.parametrize("argument", ["patch", "secondary"])
 def test_validating_webhook_lacks_the_arguments_of_other_handlers(registry, argument):
     functions = {
         "patch": lambda body, patch: None,
-        "memo": lambda body, memo: None,
         "secondary": lambda body, secondary: None,
     }
     opkit.validate(*WEB, name="a.b.c")(functions[argument])

@@ -368,3 +368,31 @@ def test_request_in_another_version_fails_without_converters(respond, caplog):
     opkit.validate("example.com", "v2", "webapps", name="a.b.c")(lambda: None)
     assert respond(admission())["status"]["code"] == 500
     assert "the API server sent example.com/v1, but the handler takes example.com/v2" in caplog.text
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_all_webhooks_share_the_memo_of_the_startup_handlers(registry, event_injector, is_async):
+    calls = []
+
+    @opkit.startup()
+    def connect(memo):
+        memo.calls = calls
+
+    def noting(kind, result=None):
+        def plain(memo):
+            memo.count = memo.get("count", 0) + 1
+            memo.calls.append((kind, memo.count))
+            return result
+
+        async def awaited(memo):
+            return plain(memo)
+
+        return awaited if is_async else plain
+
+    opkit.mutate("webapps.v1.example.com", name="mutate.example.com")(noting("mutate"))
+    opkit.validate("webapps.v1.example.com", name="validate.example.com")(noting("validate"))
+    for source, target in (("v1", "v2"), ("v2", "v1")):
+        opkit.convert("webapps.example.com", from_=source, to=target)(noting("convert", {"spec": {}}))
+
+    event_injector(registry).add("webapps.v1.example.com", "a")
+    assert calls[:3] == [("mutate", 1), ("validate", 2), ("convert", 3)]
