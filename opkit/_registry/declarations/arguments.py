@@ -166,7 +166,7 @@ _ALL = (
         "memo",
         "opkit.Memo",
         "In-memory storage for your own values, one per object. It starts as a copy of the `memo` that "
-        "startup handlers receive.",
+        "startup handlers receive. Polls and webhooks get that `memo` itself.",
         ArgumentGroup.OPERATOR,
     ),
     Argument(
