@@ -1,1 +1,1 @@
-"""Configure the `kubernetes`, `kubernetes_asyncio` and pykube clients that handlers use."""
+"""Configure the `kubernetes`, `kubernetes.aio`, `kubernetes_asyncio` and pykube clients that handlers use."""

@@ -10,7 +10,14 @@ from opkit._client.transport.fence import Fence
 from opkit._client.transport.responses import ServerWarnings
 from opkit.errors import CredentialsError
 
-_PACKAGES = {"kubernetes": "kubernetes", "kubernetes_asyncio": "kubernetes_asyncio", "pykube": "pykube-ng"}
+_PACKAGES = {
+    "kubernetes": "kubernetes",
+    "kubernetes.aio": "--upgrade kubernetes",
+    "kubernetes_asyncio": "kubernetes_asyncio",
+    "pykube": "pykube-ng",
+}
+
+ASYNC_LIBRARIES = ("kubernetes.aio", "kubernetes_asyncio")
 
 
 def make_client(
@@ -21,13 +28,13 @@ def make_client(
     warnings: ServerWarnings | None = None,
 ) -> Any:
     """
-    Return a client of the library (`kubernetes`, `kubernetes_asyncio` or `pykube`) for these credentials.
+    Return a client of a library, such as `kubernetes` or `kubernetes.aio`, for these credentials.
 
     In the caller's thread, the client runs the leadership check `fence` before each write, and calls `on_write` after
     each write that the server did not reject. Raises `CredentialsError` if the library is not installed.
     """
     try:
-        module = importlib.import_module(f"{__package__}.{library}_client")
+        module = importlib.import_module(f"{__package__}.{library.replace('.', '_')}_client")
     except ImportError as error:
         raise CredentialsError(
             f"a handler takes a {library} client as an argument, but the library is not installed: pip "
@@ -38,5 +45,6 @@ def make_client(
 
 async def close_clients(clients: Mapping[str, Any]) -> None:
     """Close the connections that belong to the event loop. `clients` are results of `make_client`, by library."""
-    if "kubernetes_asyncio" in clients:
-        await clients["kubernetes_asyncio"].rest_client.disconnect()
+    for library in ASYNC_LIBRARIES:
+        if library in clients:
+            await clients[library].rest_client.pool_manager.disconnect()

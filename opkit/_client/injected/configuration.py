@@ -1,4 +1,4 @@
-"""Fill in the `Configuration` of `kubernetes` or `kubernetes_asyncio`, whose fields have the same names."""
+"""Fill in the `Configuration` of `kubernetes` or an async library, whose fields have the same names."""
 
 import urllib.parse
 import urllib.request

@@ -25,6 +25,9 @@ def add_timeouts(library: str, api: Any, settings: Settings) -> None:
                 options["_request_timeout"] = (timeouts.connect or None, read or total or None)
             else:
                 options["_request_timeout"] = aiohttp.ClientTimeout(total, timeouts.connect, read)
+        elif library == "kubernetes.aio" and isinstance(pair := options["_request_timeout"], tuple):
+            # The library documents a pair, but passes it on as it is.
+            options["_request_timeout"] = aiohttp.ClientTimeout(connect=pair[0], sock_read=pair[1])
         return plain(method, url, *arguments, **options)
 
     api.rest_client.request = request

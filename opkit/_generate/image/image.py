@@ -104,7 +104,8 @@ class Image:
 
 def _extras(plan: Plan, installation: Installation) -> list[str]:
     """Return the pip extras of opkit, such as `metrics`, that the image needs for these handlers."""
-    clients = {library.replace("_", "-") for handler in plan.handlers() for _, library in handler.clients}
+    libraries = {library for handler in plan.handlers() for _, library in handler.clients}
+    clients = {library.partition(".")[0].replace("_", "-") for library in libraries}
     needed = {
         "kubernetes": uses_kubernetes_models(plan),
         "metrics": True,

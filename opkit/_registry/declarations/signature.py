@@ -32,17 +32,19 @@ from opkit._registry.predicates.expressions import FilterKind, FunctionFilter, f
 # The client class of each library: its name and its full import path.
 _CLIENTS = {
     "kubernetes": ("ApiClient", "kubernetes.client.ApiClient"),
+    "kubernetes.aio": ("ApiClient", "kubernetes.aio.client.ApiClient"),
     "kubernetes_asyncio": ("ApiClient", "kubernetes_asyncio.client.ApiClient"),
     "pykube": ("HTTPClient", "pykube.HTTPClient"),
 }
+_ASYNC_CLIENTS = ("kubernetes.aio", "kubernetes_asyncio")
 
 
 def client_library(annotation: Any) -> tuple[str | None, str | None]:
     """
     Return the client library that a parameter's annotation requests and an error message; either may be `None`.
 
-    The library is `"kubernetes"`, `"kubernetes_asyncio"` or `"pykube"`. Naming any class of these libraries other
-    than the client class or a model is an error.
+    The library is `"kubernetes"`, `"kubernetes.aio"`, `"kubernetes_asyncio"` or `"pykube"`. Naming any class of these
+    libraries other than the client class or a model is an error.
     """
     for choice in _union_members(annotation):
         if isinstance(choice, str):
@@ -50,7 +52,7 @@ def client_library(annotation: Any) -> tuple[str | None, str | None]:
         elif inspect.isclass(choice):
             if model_name(choice) is not None:
                 continue  # describes the object
-            library, name = choice.__module__.partition(".")[0], choice.__name__
+            library, name = _library_of(choice.__module__), choice.__name__
         else:
             continue
         if library in _CLIENTS:
@@ -118,10 +120,14 @@ def _union_members(annotation: Any) -> list[Any]:
     return [annotation]
 
 
+def _library_of(module: str) -> str:
+    return "kubernetes.aio" if f"{module}.".startswith("kubernetes.aio.") else module.partition(".")[0]
+
+
 def _client_from_string(text: str) -> tuple[str, str]:
     """Guess the client library and the class name from a string annotation such as `pykube.HTTPClient`."""
     first, _, name = text.strip("'\"").rpartition(".")
-    if (package := first.partition(".")[0]) in _CLIENTS:
+    if (package := _library_of(first)) in _CLIENTS:
         return package, name
     return next((library for library, (wanted, _) in _CLIENTS.items() if name == wanted), ""), name
 
@@ -653,9 +659,9 @@ class _SignatureReader:
             self._problem(f"has the parameter {parameter.name!r} annotated with {problem}")
         elif library and not self.role.has_clients:
             self._problem(f"asks for a {library} client, which is not available to a {self.role.value}")
-        elif library == "kubernetes_asyncio" and not is_async(self.function):
+        elif library in _ASYNC_CLIENTS and not is_async(self.function):
             self._problem(
-                "asks for a kubernetes_asyncio client, but is not async; define it with `async def`, or ask for "
+                f"asks for a {library} client, but is not async; define it with `async def`, or ask for "
                 "kubernetes.client.ApiClient"
             )
         elif library:

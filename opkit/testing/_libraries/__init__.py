@@ -1,1 +1,1 @@
-"""Redirect the `kubernetes`, `kubernetes_asyncio` and pykube clients that handlers create to the simulated cluster."""
+"""Redirect the clients of Kubernetes libraries that handlers create to the simulated cluster."""

@@ -1,4 +1,4 @@
-"""Pass the requests of the `kubernetes_asyncio` library, which uses aiohttp, to the simulated cluster."""
+"""Pass the requests of `kubernetes.aio` and `kubernetes_asyncio`, which use aiohttp, to the simulated cluster."""
 
 import contextlib
 import importlib
@@ -8,6 +8,7 @@ from typing import Any, Self
 
 import aiohttp
 
+from opkit._client.injected.async_client import with_session
 from opkit._client.injected.clients import OnWrite
 from opkit._client.injected.writes import is_rejection, parse_write
 from opkit._client.transport.fence import Fence, is_write
@@ -42,13 +43,10 @@ class _Session:
         return self._real.ws_connect(url, **options)
 
 
-def injected_client(fence: Fence, on_write: OnWrite) -> Any:
-    """Return the `kubernetes_asyncio` client that handlers share. Raises `ImportError` without the library."""
-    client = importlib.import_module("kubernetes_asyncio.client")
-    api = client.ApiClient(client.Configuration(host=SERVER))
-    api.rest_client.pool_manager.detach()
-    api.rest_client.pool_manager = _SharedSession(fence, on_write)
-    return api
+def injected_client(library: str, fence: Fence, on_write: OnWrite) -> Any:
+    """Return the client of an async library that handlers share. Raises `ImportError` without the library."""
+    client = importlib.import_module(f"{library}.client")
+    return with_session(client, client.Configuration(host=SERVER), _SharedSession(fence, on_write))
 
 
 class _SharedSession:
@@ -82,9 +80,9 @@ class _SharedSession:
 
 
 async def _send(destination: Destination, method: str, url: str, options: Mapping[str, Any]) -> _Response:
-    timeout = getattr(options.get("timeout"), "total", options.get("timeout")) or None
-    if timeout is not None and (read_timeout := getattr(options["timeout"], "sock_read", None)):
-        timeout = min(timeout, read_timeout)
+    given = options.get("timeout")
+    limits = (getattr(given, "total", given), getattr(given, "sock_read", None))
+    timeout = min(filter(None, limits), default=None)
     with _as_aiohttp_error(aiohttp.ClientConnectionError):
         response = await destination.send(method, url, options.get("headers") or {}, options.get("data"), timeout)
     return _Response(method, response)

@@ -3,7 +3,7 @@
 from typing import Any
 
 from opkit._client.auth.connection_info import ConnectionInfo
-from opkit._client.injected.clients import make_client
+from opkit._client.injected.clients import ASYNC_LIBRARIES, make_client
 from opkit._client.injected.timeouts import add_timeouts
 from opkit._runtime.operator import Operator
 from opkit.testing._libraries.destination import SERVER
@@ -30,8 +30,8 @@ def simulated_client(library: str, operator: Operator) -> Any:
     """Return a library's client as in production: only the leader can write, and `secondary()` sees the writes."""
     manager = operator._internals.manager
     assert manager is not None
-    if library == "kubernetes_asyncio":  # in production, it has a transport of its own
-        client = injected_client(manager._leader_state.check_call, operator._on_client_write)
+    if library in ASYNC_LIBRARIES:  # in production, it has a transport of its own
+        client = injected_client(library, manager._leader_state.check_call, operator._on_client_write)
     else:
         client = make_client(library, _Credentials(), manager._leader_state.check_call, operator._on_client_write)
     add_timeouts(library, client, operator.settings)

@@ -1,16 +1,14 @@
-"""Test the injected `kubernetes_asyncio` client."""
+"""Test the injected clients of `kubernetes.aio` and `kubernetes_asyncio`."""
 
 import asyncio
 import contextlib
+import functools
 import json
 import threading
 
 import aiohttp.web
 import kopf
 import pytest
-from kubernetes_asyncio import client as k8s
-from kubernetes_asyncio import dynamic, watch
-from kubernetes_asyncio.stream import WsApiClient
 
 import opkit
 from opkit._apiserver.embedded.server import embedded_server
@@ -23,6 +21,20 @@ from tests.integration.client.test_like_kubectl import LOOPBACK, PATH, certifica
 
 CHILD = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"generateName": "c-", "labels": {"v": "1"}}}
 
+lib = None
+
+
+@pytest.fixture(autouse=True, params=["kubernetes.aio", "kubernetes_asyncio"])
+def library(request, monkeypatch):
+    """Make `lib` each library's package in turn."""
+    monkeypatch.setitem(globals(), "lib", pytest.importorskip(request.param))
+
+
+def streaming(method):
+    """Return an API method that leaves its response unread."""
+    variant = getattr(method.__self__, f"{method.__name__}_without_preload_content", None)
+    return variant or functools.partial(method, _preload_content=False)
+
 
 def run(coroutine):
     return asyncio.run(asyncio.wait_for(coroutine, 30))
@@ -30,11 +42,11 @@ def run(coroutine):
 
 @contextlib.asynccontextmanager
 async def injected(cluster, fence=None):
-    client = make_client("kubernetes_asyncio", cluster.credentials(), fence)
+    client = make_client(lib.__name__, cluster.credentials(), fence)
     try:
-        yield k8s.CoreV1Api(client)
+        yield lib.client.CoreV1Api(client)
     finally:
-        await close_clients({"kubernetes_asyncio": client})
+        await close_clients({lib.__name__: client})
 
 
 def tokens(server):
@@ -48,7 +60,7 @@ def in_operator(*steps):
 
     async def main():
         @opkit.reconcile("v1", "namespaces", field_selector="metadata.name=default", registry=registry)
-        async def reconcile(secondary, client: k8s.ApiClient):
+        async def reconcile(secondary, client: lib.client.ApiClient):
             while not faults.watch("configmaps").hold():  # noqa: ASYNC110
                 await asyncio.sleep(0.01)
 
@@ -56,7 +68,7 @@ def in_operator(*steps):
                 return sorted(one.labels["v"] for one in secondary("configmaps"))
 
             try:
-                results.append(await steps[len(results)](k8s.CoreV1Api(client), labels, faults))
+                results.append(await steps[len(results)](lib.client.CoreV1Api(client), labels, faults))
             except Exception as error:
                 results.append(error)
             if len(results) < len(steps):
@@ -92,7 +104,7 @@ def test_writes_are_seen_at_once():
         seen.append(labels())
         await core.delete_namespaced_config_map(second, "default")
         faults.fail("delete", "configmaps").once(403)
-        with pytest.raises(k8s.ApiException):
+        with pytest.raises(lib.client.ApiException):
             await core.delete_namespaced_config_map(first, "default")
         return [*seen, labels()]
 
@@ -120,9 +132,7 @@ def test_a_write_is_not_repeated_after_a_lost_response(verb, left):
 
 def test_a_streamed_response_can_still_be_read():
     async def step(core, labels, faults):
-        first, second = [
-            await core.create_namespaced_config_map("default", CHILD, _preload_content=False) for _ in range(2)
-        ]
+        first, second = [await streaming(core.create_namespaced_config_map)("default", CHILD) for _ in range(2)]
         return (await first.json())["kind"], json.loads(await second.content.read())["kind"], labels()
 
     assert in_operator(step) == [("ConfigMap", "ConfigMap", ["1", "1"])]
@@ -131,7 +141,7 @@ def test_a_streamed_response_can_still_be_read():
 def test_the_dynamic_client_works_and_a_handler_cannot_close_the_shared_client(tmp_path):
     async def step(core, labels, faults):
         async with core.api_client as client:
-            found = await dynamic.DynamicClient(client, cache_file=tmp_path / "cache")
+            found = await lib.dynamic.DynamicClient(client, cache_file=tmp_path / "cache")
             await (await found.resources.get(api_version="v1", kind="ConfigMap")).create(CHILD, namespace="default")
         await create(core)
         return labels()
@@ -173,7 +183,7 @@ def test_a_401_is_raised_if_there_are_no_new_credentials():
         async with ScriptedServer() as server:
             server.on("GET", PATH, status_answer(401, message="who?"))
             async with injected(await server.cluster()) as core:
-                with pytest.raises(k8s.ApiException, match="who"):
+                with pytest.raises(lib.client.ApiException, match="who"):
                     await core.list_namespaced_pod("default")
             return tokens(server)
 
@@ -227,7 +237,7 @@ def test_rotated_credentials_are_used_and_leave_a_watch_open(tmp_path):
             large = event("ADDED", "b", text="x" * 1_400_000)
             server.on("GET", f"{PATH}?watch", stream(event("ADDED"), wait, large, pause(60)))
             cluster = await server.cluster(kubeconfig=write(certificate("other").pem, "zero"))
-            async with injected(cluster) as core, watch.Watch() as watching:
+            async with injected(cluster) as core, lib.watch.Watch() as watching:
                 with pytest.raises(aiohttp.ClientError, match="certificate verify failed"):
                     await core.list_namespaced_pod("default")
                 write(authority.pem, "one")
@@ -248,7 +258,7 @@ def test_rotated_credentials_are_used_and_leave_a_watch_open(tmp_path):
 
 def test_exec_works_with_the_clients_configuration():
     async def execute(request):
-        socket = aiohttp.web.WebSocketResponse(protocols=["v4.channel.k8s.io"])
+        socket = aiohttp.web.WebSocketResponse(protocols=["v4.channel.lib.client.io"])
         await socket.prepare(request)
         await socket.send_bytes(b"\x01output")
         await socket.close()
@@ -257,8 +267,13 @@ def test_exec_works_with_the_clients_configuration():
     async def main():
         async with ScriptedServer() as server:
             server.on("GET", f"{PATH}/a/exec", execute)
-            async with injected(await server.cluster()) as core, WsApiClient(core.api_client.configuration) as client:
-                output = await k8s.CoreV1Api(client).connect_get_namespaced_pod_exec("a", "default", command=["ls"])
+            async with (
+                injected(await server.cluster()) as core,
+                lib.stream.WsApiClient(core.api_client.configuration) as client,
+            ):
+                output = await lib.client.CoreV1Api(client).connect_get_namespaced_pod_exec(
+                    "a", "default", command=["ls"]
+                )
             return output, {name.lower(): value for name, value in server.asked[0].headers.items()}["authorization"]
 
     assert run(main()) == ("output", "Bearer token-1")
@@ -269,7 +284,7 @@ def test_closing_ends_watches_and_rejects_later_requests():
         async with ScriptedServer() as server:
             server.on("GET", f"{PATH}?watch", stream(event("ADDED"), pause(60)))
             async with injected(await server.cluster()) as core:
-                response = await core.list_namespaced_pod("default", watch=True, _preload_content=False)
+                response = await streaming(core.list_namespaced_pod)("default", watch=True)
                 await response.content.readline()
             for request in (response.content.readline(), core.list_namespaced_pod("default")):
                 with pytest.raises(aiohttp.ClientConnectionError, match="closed"):
@@ -313,10 +328,10 @@ def test_the_injector_passes_a_substitute(event_injector, mocker):
     registry, seen = opkit.Registry(), []
 
     @opkit.reconcile("v1", "configmaps", registry=registry)
-    async def reconcile(client: k8s.ApiClient):
+    async def reconcile(client: lib.client.ApiClient):
         seen.append(client)
 
-    injector = event_injector(registry, clients={"kubernetes_asyncio": mocker.sentinel.client})
+    injector = event_injector(registry, clients={lib.__name__: mocker.sentinel.client})
     injector.add("configmaps", "a")
     injector.settle()
     assert seen == [mocker.sentinel.client]
@@ -324,8 +339,7 @@ def test_the_injector_passes_a_substitute(event_injector, mocker):
 
 @pytest.mark.rule("7.24")
 def test_models_of_the_library_work_as_bodies(event_injector):
-    from kubernetes_asyncio.client import V1ConfigMap, V1ObjectMeta
-
+    V1ConfigMap, V1ObjectMeta = lib.client.V1ConfigMap, lib.client.V1ObjectMeta
     registry = opkit.Registry()
 
     @opkit.reconcile("example.com", "v1", "webapps", registry=registry)

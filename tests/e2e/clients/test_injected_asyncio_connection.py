@@ -1,4 +1,4 @@
-"""Repeat the connection tests of the other injected clients with `kubernetes_asyncio`, which only this tier has."""
+"""Repeat the connection tests of the other injected clients with the async ones."""
 
 import inspect
 
@@ -16,6 +16,7 @@ globals().update(
 )
 
 
-@pytest.fixture
-def client():
-    return "kubernetes_asyncio"
+@pytest.fixture(params=["kubernetes.aio", "kubernetes_asyncio"])
+def client(request):
+    pytest.importorskip(request.param)
+    return request.param

@@ -5,6 +5,7 @@ import base64
 import contextlib
 import datetime
 import http.server
+import importlib
 import ipaddress
 import json
 import select
@@ -82,11 +83,9 @@ async def list_pods(cluster, client):
     if client == "kubernetes":
         with closing_connections(api):
             await asyncio.to_thread(CoreV1Api(api).list_namespaced_pod, "default")
-    elif client == "kubernetes_asyncio":
-        from kubernetes_asyncio.client import CoreV1Api as AsyncCoreV1Api
-
+    elif client in ("kubernetes.aio", "kubernetes_asyncio"):
         try:
-            await AsyncCoreV1Api(api).list_namespaced_pod("default")
+            await importlib.import_module(f"{client}.client").CoreV1Api(api).list_namespaced_pod("default")
         finally:
             await close_clients({client: api})
     else:

@@ -82,6 +82,18 @@ def test_the_image_installs_the_client_whose_models_are_used(write, opkit_comman
     assert "[kubernetes,metrics" in Path("Dockerfile").read_text()
 
 
+def test_the_image_installs_the_package_of_the_official_async_client(write, opkit_command):
+    source = """
+import kubernetes.aio.client, opkit
+
+@opkit.reconcile("configmaps")
+async def reconcile(api: kubernetes.aio.client.ApiClient): ...
+"""
+    write(handlers=source)
+    opkit_command("generate", "dockerfile")
+    assert "[kubernetes,metrics]" in Path("Dockerfile").read_text()
+
+
 @pytest.mark.parametrize(("requirement", "is_missing"), [("kubernetes-asyncio", True), ("kubernetes>=37", False)])
 def test_an_older_dockerfile_without_the_client_gets_a_warning(write, opkit_command, requirement, is_missing):
     write({"Dockerfile": "FROM python\n", "requirements.txt": requirement}, handlers=HANDLERS)

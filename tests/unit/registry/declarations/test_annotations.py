@@ -99,6 +99,21 @@ def test_only_an_async_handler_gets_the_async_client(annotation):
     assert "is not async; define it with `async def`" in problem
 
 
+@pytest.mark.rule("10.10")
+@pytest.mark.parametrize("is_text", [False, True])
+def test_the_official_async_client_is_not_taken_for_the_blocking_one(is_text):
+    client = pytest.importorskip("kubernetes.aio.client")
+    annotation = "kubernetes.aio.client.ApiClient" if is_text else client.ApiClient
+
+    async def handler(api: annotation): ...
+
+    assert read_signature(handler, HandlerRole.RECONCILE).clients == (("api", "kubernetes.aio"),)
+    (problem,) = read_signature(annotated(annotation), HandlerRole.RECONCILE).problems
+    assert "asks for a kubernetes.aio client, but is not async" in problem
+    (problem,) = read_signature(annotated(client.CoreV1Api), HandlerRole.RECONCILE).problems
+    assert "the available client is kubernetes.aio.client.ApiClient" in problem
+
+
 def test_an_api_class_of_the_async_client_is_rejected():
     (problem,) = read_signature(annotated(library_class("CoreV1Api")), HandlerRole.RECONCILE).problems
     assert f"the available client is {ASYNC_CLIENT}" in problem
