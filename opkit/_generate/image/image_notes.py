@@ -19,10 +19,15 @@ from opkit._generate.image.requirements import (
     POETRY_LOCK,
     PROJECT,
     REQUIREMENTS,
+    SETUP,
     UV_LOCK,
     dependency_file,
     kopf_conflict,
+    locked_packages,
+    name_in,
+    opkit_requirements,
     read_optional,
+    requirement_lines,
     without_comments,
 )
 from opkit._registry.plan.plan import Plan
@@ -33,30 +38,44 @@ from opkit.errors import OpkitError
 _GENERATED = "# Created by opkit generate"
 _KUBERNETES_CLIENT = re.compile(r"(?<![\w./-])kubernetes(?![\w./-])")
 _WEBHOOKS_EXTRA = re.compile(r"\[(?:[\w\s-]+,)*\s*webhooks\s*[,\]]|\bcryptography\b")
+# In pip's syntax, after a name or a path, and in Poetry's.
+_OPKIT_EXTRAS = re.compile(r"\bopkit(?:[^\s\[]*[ \t]*|[^\n{]*{[^}]*\bextras\s*=\s*)\[([^\]]*)\]")
 _WHEEL_VERSION = re.compile(r"\bopkit_k8s-(\d[\w.+]*)-")
 
 
 def missing_extra_notes(plan: Plan, source: BuildContext, installation: Installation) -> Iterator[str]:
     """Yield a line for each needed extra of opkit that the project's Dockerfile doesn't appear to install."""
-    files = [
-        file for name in ("Dockerfile", UV_LOCK, REQUIREMENTS, PROJECT) if (file := source.folder / name).is_file()
-    ]
-    if source.folder / "Dockerfile" not in files:
+    if not (source.folder / "Dockerfile").is_file():
         return
 
-    def lacks(requirement: re.Pattern[str]) -> bool:
-        return not any(requirement.search(without_comments(file)) for file in files)
+    def lacks(package: str, mention: re.Pattern[str]) -> bool:
+        text = _installing_text(source.folder)
+        return not mention.search(text) and package not in _implied_packages(source.folder, text)
 
-    if uses_kubernetes_models(plan) and lacks(_KUBERNETES_CLIENT):
+    if uses_kubernetes_models(plan) and lacks("kubernetes", _KUBERNETES_CLIENT):
         yield (
             "the handlers use models of the kubernetes client, which the image does not appear to install; add "
             "kubernetes>=37 to the dependency file, or run `opkit generate dockerfile --force`"
         )
-    if installation.webhook_certs is Certificates.AUTO and lacks(_WEBHOOKS_EXTRA):
+    if installation.webhook_certs is Certificates.AUTO and lacks("cryptography", _WEBHOOKS_EXTRA):
         yield (
             "--webhook-certs auto needs opkit's extra `webhooks`, which the image does not appear to install; add it "
             "where the Dockerfile or the dependency file names opkit, as in [metrics,webhooks]"
         )
+
+
+def _installing_text(folder: Path) -> str:
+    """Return the text of a project's files that say what its image installs."""
+    files = [folder / name for name in ("Dockerfile", UV_LOCK, PROJECT, SETUP, "setup.cfg")]
+    texts = [without_comments(file) for file in files if file.is_file()]
+    return "\n".join([*texts, *requirement_lines(folder / REQUIREMENTS)])
+
+
+def _implied_packages(folder: Path, text: str) -> set[str]:
+    """Return the packages that come with the extras of opkit that a text names, or with a poetry.lock."""
+    extras = {name_in(extra) for listed in _OPKIT_EXTRAS.findall(text) for extra in re.findall(r"[\w-]+", listed)}
+    locked = {package.name for package in locked_packages(folder / POETRY_LOCK) if package.is_main}
+    return locked | {name_in(needed.name) for needed, _ in opkit_requirements(extras)}
 
 
 def older_opkit_notes(folder: Path) -> Iterator[str]:

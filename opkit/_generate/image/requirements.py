@@ -132,9 +132,14 @@ def needed_paths(file: Path) -> list[str] | None:
     return names if all(re.fullmatch(r"[\w.+/-]+", name) for name in names) else None
 
 
+def requirement_lines(file: Path) -> list[str]:
+    """Return the lines of a requirements file and of those that it includes."""
+    return [line for _, line in _lines(file, set())]
+
+
 def has_hashes(file: Path) -> bool:
     """Return whether a requirements file makes pip demand a hash for every package."""
-    return any(re.search(r"(^|\s)--(hash|require-hashes)\b", line) for _, line in _lines(file, set()))
+    return any(re.search(r"(^|\s)--(hash|require-hashes)\b", line) for line in requirement_lines(file))
 
 
 def kopf_conflict(file: Path, python: str) -> str | None:

@@ -2,6 +2,7 @@
 
 import json
 import shlex
+from pathlib import Path
 
 import pytest
 import yaml
@@ -401,9 +402,38 @@ def test_damaged_previous_configuration_is_replaced(generate, folder):
         assert file.read_text() == text
 
 
+POETRY_LOCK = """
+[[package]]
+name = "cryptography"
+version = "50.0"
+groups = ["GROUP"]
+"""
+
+
+@pytest.mark.parametrize(
+    ("files", "is_missing"),
+    [
+        ({"Dockerfile": 'RUN ["pip", "install", "/vendor/opkit_k8s-9-py3-none-any.whl[metrics,models]"]'}, False),
+        ({"requirements.txt": "opkit-k8s [ models, Metrics ] >= 9"}, False),
+        ({"requirements.txt": "-r base.txt", "base.txt": "cryptography"}, False),
+        ({"pyproject.toml": '[project]\ndependencies = ["opkit-k8s[metrics]"]'}, False),
+        ({"pyproject.toml": '[tool.poetry.dependencies]\nopkit-k8s = { version = "9", extras = ["metrics"] }'}, False),
+        ({"pyproject.toml": "", "poetry.lock": POETRY_LOCK.replace("GROUP", "main")}, False),
+        ({"pyproject.toml": "", "poetry.lock": POETRY_LOCK.replace("GROUP", "dev")}, True),
+        ({"requirements.txt": "opkit-k8s[models]\nother[metrics]"}, True),
+        ({"requirements.txt": "opkit-k8s  # without [metrics]"}, True),
+    ],
+)
+def test_an_extra_is_asked_for_only_if_the_image_lacks_its_package(generate, files, is_missing):
+    for name, text in {"Dockerfile": "FROM python", **files}.items():
+        Path(name).write_text(f"{text}\n")
+    assert ("needs opkit's extra `webhooks`" in generate(MUTATE).stderr) == is_missing
+
+
 def test_image_gets_the_extra_that_auto_needs(generate):
     installed = "# the image installs only opkit; list any other dependencies in requirements.txt\n"
     assert generate(MUTATE, "dockerfile", *CERT_MANAGER).stderr == installed
+    Path("Dockerfile").write_text(Path("Dockerfile").read_text().replace("[metrics]", ""))
     assert "needs opkit's extra `webhooks`" in generate(MUTATE, "--out", "config").stderr
     assert "needs opkit's extra `webhooks`" in generate(MUTATE).stderr
     assert "[metrics,webhooks]" in generate(MUTATE, "dockerfile", "--out", "-").stdout
