@@ -41,6 +41,12 @@ GENERATION_METADATA: Mapping[tuple[str, str], str] = {
 }
 """For each resource that has one, the metadata field whose changes also increase `metadata.generation`."""
 
+CREATED_WITHOUT_GENERATION = frozenset({("storage.k8s.io", "csidrivers")})
+"""Resources that get their `metadata.generation` only with the first change."""
+
+FIXED_GENERATION = frozenset({("scheduling.k8s.io", "priorityclasses")})
+"""Resources whose `metadata.generation` no update increases."""
+
 _OTHER_SUBRESOURCES = {
     "namespaces": {"finalize"},
     "pods": {"binding", "ephemeralcontainers", "eviction", "log", "resize"},
@@ -100,6 +106,7 @@ def plain_storage_kinds() -> tuple[Kind, ...]:
             namespaced=resource.namespaced,
             singular=resource.kind.lower(),
             short_names=resource.short_names,
+            has_generation=resource.has_generation,
             is_builtin=False,
             is_plain_storage=True,
         )

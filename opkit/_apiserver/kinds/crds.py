@@ -4,11 +4,17 @@ from opkit._apiserver.kinds.kind import Kind, KindVersion, PrinterColumn
 from opkit._apiserver.schemas.schema import Schema
 from opkit._core.api.body import Raw
 from opkit._core.api.resource import version_rank
+from opkit._kubemodel.builtin_resources import BUILTIN_RESOURCES
 
 GROUP, PLURAL = "apiextensions.k8s.io", "customresourcedefinitions"
 KEY = (GROUP, PLURAL)
 _COLUMN = "Custom resource definition column (in JSONPath format):"
 CLEANUP_FINALIZER = "customresourcecleanup.apiextensions.k8s.io"
+
+# The event injector serves these built-in kinds through placeholder CRDs.
+_WITHOUT_GENERATION = {
+    (one.group, one.plural) for one in BUILTIN_RESOURCES if one.is_plain_storage and not one.has_generation
+}
 
 
 def is_crd(kind: Kind) -> bool:
@@ -29,6 +35,7 @@ def kind_of(body: Raw) -> Kind:
         list_kind=names.get("listKind") or "",
         short_names=tuple(names.get("shortNames") or ()),
         categories=tuple(names.get("categories") or ()),
+        has_generation=(spec["group"], names["plural"]) not in _WITHOUT_GENERATION,
         is_builtin=False,
     )
 

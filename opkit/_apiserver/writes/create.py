@@ -5,6 +5,7 @@ import dataclasses
 from opkit._apiserver import errors
 from opkit._apiserver.admission import bodies, metadata
 from opkit._apiserver.errors import bad_value
+from opkit._apiserver.kinds.builtin_kinds import CREATED_WITHOUT_GENERATION
 from opkit._apiserver.kinds.kind import Endpoint, Kind
 from opkit._apiserver.merging import managers
 from opkit._apiserver.merging.managers import ManagerEntry
@@ -152,7 +153,7 @@ def _complete_metadata(context: WriteContext, endpoint: Endpoint, meta: Raw, nam
         meta["namespace"] = namespace
     meta["uid"] = once("uid", context.stamps.uid)
     meta["creationTimestamp"] = context.time()
-    if endpoint.kind.has_generation:
+    if endpoint.kind.has_generation and endpoint.kind.key not in CREATED_WITHOUT_GENERATION:
         meta["generation"] = 1
 
 

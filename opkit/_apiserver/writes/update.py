@@ -7,7 +7,7 @@ from opkit._apiserver import errors
 from opkit._apiserver.admission import bodies, metadata
 from opkit._apiserver.admission.builtin_rules import POD_SPEC_SUBRESOURCES
 from opkit._apiserver.errors import Cause, bad_value
-from opkit._apiserver.kinds.builtin_kinds import GENERATION_METADATA, REQUIRES_RESOURCE_VERSION
+from opkit._apiserver.kinds.builtin_kinds import FIXED_GENERATION, GENERATION_METADATA, REQUIRES_RESOURCE_VERSION
 from opkit._apiserver.kinds.kind import Endpoint, Kind
 from opkit._apiserver.merging import managers, patches
 from opkit._apiserver.merging.managers import ManagerEntry
@@ -100,7 +100,9 @@ def update(
     new = _next_state(context, endpoint, old, meta, body, options, unknown, patched, is_apply)
     seen = bodies.with_unknown(endpoint, mutated, new, options.subresource)
     # 1.0 differs from the stored 1, so writing it again increases the generation again.
-    if endpoint.kind.has_generation and not same(_generation_fields(endpoint, old), _generation_fields(endpoint, seen)):
+    if _counts_changes(endpoint.kind, old) and not same(
+        _generation_fields(endpoint, old), _generation_fields(endpoint, seen)
+    ):
         new["metadata"]["generation"] = old["metadata"].get("generation", 0) + 1
     keeps_managers = entries is None or _same_managers(entries, managers.read(old["metadata"]), is_apply)
     if admission is not None:
@@ -294,6 +296,11 @@ def _store_or_delete(context: WriteContext, endpoint: Endpoint, record: Record, 
         context.storage.remove(kind.key, record)
         return Record.preview(new, str(record.version), endpoint.stores_as)
     return context.storage.commit(kind.key, new, record, endpoint.stores_as)
+
+
+def _counts_changes(kind: Kind, stored: Raw) -> bool:
+    # An object from a state file can have a generation that its kind lacks. A fixed one would hide each change.
+    return (kind.has_generation or "generation" in stored["metadata"]) and kind.key not in FIXED_GENERATION
 
 
 def _generation_fields(endpoint: Endpoint, body: Raw) -> Raw:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.client import APPLY
+from tests.support.client import APPLY, unique
 
 from .builtin_bodies import body, deployment
 
@@ -136,3 +136,36 @@ def test_client_cannot_set_generation_or_drop_system_metadata(api, widgets):
     replaced = api.put(widgets.at("a"), body).ok(200)
     for field in ("uid", "creationTimestamp", "generation"):
         assert replaced["metadata"][field] == before["metadata"][field]
+
+
+@pytest.mark.kube_version("==1.37")
+@pytest.mark.parametrize(
+    ("api_version", "kind", "plural", "fields", "change", "generations"),
+    [
+        ("node.k8s.io/v1", "RuntimeClass", "runtimeclasses", {"handler": "a"}, {"scheduling": {}}, [None, None]),
+        (
+            "storage.k8s.io/v1",
+            "CSIDriver",
+            "csidrivers",
+            {"spec": {}},
+            {"spec": {"requiresRepublish": True}},
+            [None, 1],
+        ),
+        ("scheduling.k8s.io/v1", "PriorityClass", "priorityclasses", {"value": 1}, {"description": "a"}, [1, 1]),
+        (
+            "resource.k8s.io/v1",
+            "DeviceClass",
+            "deviceclasses",
+            {"spec": {}},
+            {"spec": {"selectors": [{"cel": {"expression": "true"}}]}},
+            [1, 2],
+        ),
+    ],
+    ids=["none", "after-a-change", "fixed", "usual"],
+)
+def test_only_some_built_in_kinds_have_a_generation(api, api_version, kind, plural, fields, change, generations):
+    path, name = f"/apis/{api_version}/{plural}", unique("a")
+    created = api.post(path, {"apiVersion": api_version, "kind": kind, "metadata": {"name": name}, **fields}).ok(201)
+    changed = api.patch(f"{path}/{name}", change).ok(200)
+    api.delete(f"{path}/{name}").ok()
+    assert [one["metadata"].get("generation") for one in (created, changed)] == generations

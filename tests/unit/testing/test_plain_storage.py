@@ -145,3 +145,18 @@ def test_a_kind_that_a_handler_names_may_have_a_beta_version(event_injector, reg
     )
     op.settle()
     assert op.get(schema).status["seenAs"].startswith("flowcontrol.apiserver.k8s.io/")
+
+
+def test_the_status_of_a_kind_without_a_generation_triggers_a_run(event_injector, registry):
+    seen = []
+
+    @opkit.reconcile("certificatesigningrequests.v1.certificates.k8s.io", registry=registry)
+    def sign(meta, status):
+        seen.append((meta.get("generation"), len(status.get("conditions", []))))
+
+    op = event_injector(registry)
+    request = op.add("certificatesigningrequests", "web", spec={"signerName": "example.com/web"})
+    op.drain()
+    op.modify_status(request, {"conditions": [{"type": "Approved", "status": "True"}]})
+    op.drain()
+    assert seen == [(None, 0), (None, 1)]

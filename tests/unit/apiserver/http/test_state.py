@@ -92,6 +92,17 @@ def test_a_default_that_was_added_to_a_crd_survives_a_restart(store, tmp_path):
 
 
 @pytest.mark.rule("10.13")
+def test_a_stored_generation_keeps_counting_although_its_kind_has_none(store, tmp_path):
+    path = tmp_path / "state"
+    body = {"apiVersion": "node.k8s.io/v1", "kind": "RuntimeClass", "metadata": {"name": "old"}, "handler": "a"}
+    store.create(store.endpoint("node.k8s.io", "v1", "runtimeclasses"), body)
+    save(path, store)
+    path.write_text(path.read_text().replace('"name":"old"', '"generation":1,"name":"old"'))
+    restored = reopen(path)
+    after = restored.patch(restored.endpoint("node.k8s.io", "v1", "runtimeclasses"), "old", None, {"handler": "b"})
+    assert after.body()["metadata"]["generation"] == 2
+
+
 def test_a_newer_format_is_rejected_and_left_unchanged(tmp_path):
     path, text = tmp_path / "state", b'{"opkit-state": 3}\n\xff'
     path.write_bytes(text)
