@@ -1,6 +1,7 @@
 """Run the recipes about children."""
 
 import re
+import textwrap
 
 import pytest
 
@@ -199,3 +200,62 @@ def test_a_stateful_set_is_replaced_under_its_name(recipe):
     op = recipe("serviceName", service="old")
     change(op, "webapps", service="new")
     assert [one.spec["serviceName"] for one in op.list("statefulsets")] == ["new"]
+
+
+SERVER, DATABASE = ("deployments", "web"), ("statefulsets", "web")
+
+
+def test_the_database_is_deleted_only_after_the_server(recipe):
+    op = recipe("delete_in_order")
+    op.modify(SERVER, {"metadata": {"finalizers": ["example.com/slow"]}})
+    op.delete(("webapps", "web"))
+    op.advance(600)
+    assert op.get(SERVER).metadata.get("deletionTimestamp")
+    assert not op.get(DATABASE).metadata.get("deletionTimestamp")
+    op.modify(SERVER, {"metadata": {"finalizers": None}})
+    op.advance(30)
+    assert not op.exists(DATABASE) and not op.exists("webapps", "web")
+
+
+def test_a_deletion_in_order_spares_a_released_child(recipe):
+    op = recipe("delete_in_order")
+    op.modify(DATABASE, {"metadata": {"annotations": {"opkit/keep": "true"}, "ownerReferences": None}})
+    op.delete(("webapps", "web"))
+    op.advance(30)
+    assert op.exists(DATABASE) and not op.exists(SERVER) and not op.exists("webapps", "web")
+
+
+def test_a_deletion_in_order_spares_orphaned_children(recipe):
+    op = recipe("delete_in_order")
+    op.delete(("webapps", "web"), propagation="orphan")
+    op.advance(30)
+    assert op.exists(DATABASE) and op.exists(SERVER) and not op.exists("webapps", "web")
+
+
+def test_a_field_that_is_set_once_keeps_a_users_value(recipe):
+    op = recipe("logLevel", image="app:1")
+    assert op.get("configmaps", "web")["data"] == {"image": "app:1", "logLevel": "info"}
+    op.modify(("configmaps", "web"), {"data": {"logLevel": "debug"}})
+    change(op, "webapps", image="app:2")
+    assert op.get("configmaps", "web")["data"] == {"image": "app:2", "logLevel": "debug"}
+
+
+def test_the_guides_steps_wait_for_each_other(event_injector):
+    blocks = re.findall(r"^```py\n(.*?)^```$", (ROOT / "docs/guides/children.md").read_text(), re.DOTALL | re.MULTILINE)
+    (steps,) = [one for one in blocks if "for step in" in one]
+    children = {
+        "database": stateful_set_of({"spec": {}}),
+        "server": deployment(),
+        "service": manifest("v1", "Service", spec={"ports": [{"port": 80}]}),
+    }
+    head = '@opkit.reconcile("webapps.v1.example.com", owns="*")\nasync def reconcile(webapp, cluster):\n'
+    with opkit.Registry().as_default() as registry:
+        run_block(head + textwrap.indent(steps, "    "), {"opkit": opkit, **children})
+    op = event_injector(registry)
+    op.add("webapps", "web")
+    for ready, following in [(DATABASE, SERVER), (SERVER, ("services", "web"))]:
+        op.settle()
+        assert not op.exists(following)
+        op.make_ready(ready)
+        op.settle()
+        assert op.exists(following)
