@@ -19,7 +19,7 @@ lazy import cel.stdlib
 
 from opkit._apiserver import errors
 from opkit._apiserver.errors import Cause, bad_value
-from opkit._apiserver.schemas import formats, patterns
+from opkit._apiserver.schemas import cel_errors, formats, patterns
 from opkit._apiserver.schemas.checks import NOTHING, same
 from opkit._core.api import quantities
 from opkit._core.api.body import Raw
@@ -43,8 +43,7 @@ _RESERVED = re.compile(
 )
 _ESCAPES = {"__": "__underscores__", ".": "__dot__", "-": "__dash__", "/": "__slash__"}
 _UNSUPPORTED = ("Undefined variable or function", "unsupported syntax")
-# Evaluation errors for which kube-apiserver also rejects the object.
-_FAILURES = re.compile(r"index out of bounds: -?\d+|division by zero")
+_NO_OVERLOAD = "'no such overload': call arguments did not match a supported operator, function or macro signature"
 _DURATION = re.compile(r"(\d+(?:\.\d*)?|\.\d+)(ns|us|µs|ms|s|m|h)")
 _SECONDS = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
 
@@ -110,14 +109,14 @@ def _rule_causes(rule: Raw, node: SchemaNode, value: Any, variables: Raw, path: 
     try:
         if _evaluate(text, variables):
             return
-    except KeyError as error:
-        yield bad_value(path, node.schema.get("type") or "", f"no such key: {error.args[0]} evaluating rule: {text}")
+    except EvaluationError as error:
+        yield bad_value(path, node.schema.get("type") or "", f"{error} evaluating rule: {text}")
         return
-    except Exception as error:  # most of the library's errors do not mean that the object is invalid
-        if found := _FAILURES.match(problem := str(error).splitlines()[0]):
-            yield bad_value(path, node.schema.get("type") or "", f"{found[0]} evaluating rule: {text}")
+    except Exception as error:  # the library's other errors do not mean that the object is invalid
+        if isinstance(error, TypeError) and node.schema.get("x-kubernetes-int-or-string"):
+            yield bad_value(path, "", f"{_NO_OVERLOAD} for rule: {text}")
         else:
-            _warn_once(text, problem)
+            _warn_once(text, str(error).splitlines()[0])
         return
     message = _message(rule, variables)
     field = path + (rule.get("fieldPath") or "") if path else (rule.get("fieldPath") or "").lstrip(".")
@@ -217,24 +216,31 @@ def evaluate_condition(text: str, variables: Raw) -> bool:
         raise Unsupported("install opkit with the extra `cel`")
     try:
         result = _evaluate(text, variables)
-    except KeyError as error:
-        raise EvaluationError(f"no such key: {error.args[0]}") from None
+    except EvaluationError:
+        raise
     except Exception as error:
-        if found := _FAILURES.match(problem := str(error).splitlines()[0]):
-            raise EvaluationError(found[0]) from None
-        raise Unsupported(f"{problem.rstrip('.')}; use `when`, or test it against a real server") from None
+        problem = str(error).splitlines()[0].rstrip(".")
+        raise Unsupported(f"{problem}; use `when`, or test it against a real server") from None
     if not isinstance(result, bool):
         raise Unsupported("it must evaluate to a bool")
     return result
 
 
 def _evaluate(text: str, variables: Raw) -> Any:
+    """Evaluate an expression. Raises `EvaluationError`, or any other exception if the library can't tell the result."""
     if _library() is None:
         return True
     program, context = _program(text), _context()
     for name, value in variables.items():
         context.add_variable(name, value)
-    return program.execute(context)
+    try:
+        return program.execute(context)
+    except KeyError as error:
+        raise EvaluationError(f"no such key: {error.args[0]}") from None
+    except Exception as error:
+        if (message := cel_errors.failure(error, program, variables, context.functions)) is not None:
+            raise EvaluationError(message) from None
+        raise
 
 
 @functools.lru_cache(maxsize=4096)

@@ -207,17 +207,157 @@
     refused:
     - 'f: FieldValueInvalid: Invalid value: "5": failed rule: type(self) == int ? self > 0 : self.endsWith(''%'')'
 - rule: Addresses and networks are known
-  schema: {type: string, maxLength: 50, x-kubernetes-validations: [{rule: isIP(self) || isCIDR(self), message: no address}]}
+  schema:
+    type: string
+    maxLength: 50
+    x-kubernetes-validations: [{rule: isIP(self) || isCIDR(self), message: no address}]
   objects:
   - {given: {f: 1.2.3.4}, stored: {f: 1.2.3.4}}
   - {given: {f: '::/0'}, stored: {f: '::/0'}}
   - given: {f: 1.2.3.4/33}
     refused: ['f: FieldValueInvalid: Invalid value: "1.2.3.4/33": no address']
 - rule: A rule that fails refuses the object
-  schema: {type: array, maxItems: 5, items: {type: integer}, x-kubernetes-validations: [{rule: 'self[1] / self[0] > 0'}]}
+  schema:
+    type: array
+    maxItems: 5
+    items: {type: integer}
+    x-kubernetes-validations: [{rule: 'self[1] / self[0] > 0'}]
   objects:
   - {given: {f: [1, 1]}, stored: {f: [1, 1]}}
   - given: {f: [1]}
-    refused: ['f: FieldValueInvalid: Invalid value: "array": index out of bounds: 1 evaluating rule: self[1] / self[0] > 0']
+    refused:
+    - 'f: FieldValueInvalid: Invalid value: "array": index out of bounds: 1 evaluating rule: self[1] / self[0] > 0'
   - given: {f: [0, 1]}
-    refused: ['f: FieldValueInvalid: Invalid value: "array": division by zero evaluating rule: self[1] / self[0] > 0']
+    refused:
+    - 'f: FieldValueInvalid: Invalid value: "array": division by zero evaluating rule: self[1] / self[0] > 0'
+- rule: A string that is no integer refuses the object
+  schema: {type: string, maxLength: 30, x-kubernetes-validations: [{rule: int(self) > 0}]}
+  objects:
+  - {given: {f: '3'}, stored: {f: '3'}}
+  - given: {f: large}
+    refused:
+    - 'f: FieldValueInvalid: Invalid value: "string": type conversion error from ''string'' to ''int'' evaluating rule:
+      int(self) > 0'
+  - given: {f: '99999999999999999999'}
+    refused:
+    - 'f: FieldValueInvalid: Invalid value: "string": type conversion error from ''string'' to ''int'' evaluating rule:
+      int(self) > 0'
+- rule: A string that is no number refuses the object
+  schema:
+    type: string
+    maxLength: 30
+    x-kubernetes-validations: [{rule: double(self) > 0.0}]
+  objects:
+  - {given: {f: '1.5'}, stored: {f: '1.5'}}
+  - given: {f: x}
+    refused:
+    - 'f: FieldValueInvalid: Invalid value: "string": type conversion error from ''string'' to ''double'' evaluating rule:
+      double(self) > 0.0'
+  - {given: {f: 0x1p-2}, stored: {f: 0x1p-2}}
+  - {given: {f: '1_0'}, stored: {f: '1_0'}}
+- rule: A string that is no boolean refuses the object
+  schema: {type: string, maxLength: 30, x-kubernetes-validations: [{rule: bool(self)}]}
+  objects:
+  - {given: {f: 'true'}, stored: {f: 'true'}}
+  - {given: {f: T}, stored: {f: T}}
+  - given: {f: x}
+    refused:
+    - 'f: FieldValueInvalid: Invalid value: "string": type conversion error from ''string'' to ''bool'' evaluating rule:
+      bool(self)'
+- rule: A string that is no duration refuses the object
+  schema:
+    type: string
+    maxLength: 30
+    x-kubernetes-validations: [{rule: duration(self) > duration('0s')}]
+  objects:
+  - {given: {f: 1h}, stored: {f: 1h}}
+  - given: {f: 1d}
+    refused:
+    - 'f: FieldValueInvalid: Invalid value: "string": type conversion error from ''string'' to ''google.protobuf.Duration''
+      evaluating rule: duration(self) > duration(''0s'')'
+  - {given: {f: 1µs}, stored: {f: 1µs}}
+- rule: A string that is no time refuses the object
+  schema:
+    type: string
+    maxLength: 30
+    x-kubernetes-validations: [{rule: 'timestamp(self) > timestamp(''2020-01-01T00:00:00Z'')'}]
+  objects:
+  - {given: {f: '2021-01-01T00:00:00Z'}, stored: {f: '2021-01-01T00:00:00Z'}}
+  - given: {f: x}
+    refused:
+    - 'f: FieldValueInvalid: Invalid value: "string": type conversion error from ''string'' to ''google.protobuf.Timestamp''
+      evaluating rule: timestamp(self) > timestamp(''2020-01-01T00:00:00Z'')'
+- rule: A string that is no quantity refuses the object
+  schema:
+    type: string
+    maxLength: 30
+    x-kubernetes-validations: [{rule: quantity(self).isLessThan(quantity('1Gi'))}]
+  objects:
+  - {given: {f: 1Mi}, stored: {f: 1Mi}}
+  - given: {f: x}
+    refused:
+    - 'f: FieldValueInvalid: Invalid value: "string": quantities must match the regular expression ''^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$''
+      evaluating rule: quantity(self).isLessThan(quantity(''1Gi''))'
+- rule: An overflow or a modulus by zero refuses the object
+  schema: {type: integer, x-kubernetes-validations: [{rule: 10 % self < self * self}]}
+  objects:
+  - {given: {f: 5}, stored: {f: 5}}
+  - given: {f: 0}
+    refused:
+    - 'f: FieldValueInvalid: Invalid value: "integer": modulus by zero evaluating rule: 10 % self < self * self'
+  - given: {f: 4611686018427387904}
+    refused:
+    - 'f: FieldValueInvalid: Invalid value: "integer": integer overflow evaluating rule: 10 % self < self * self'
+- rule: An index outside a string refuses the object
+  schema:
+    type: string
+    maxLength: 30
+    x-kubernetes-validations: [{rule: self.substring(2) != ''}]
+  objects:
+  - {given: {f: abc}, stored: {f: abc}}
+  - given: {f: a}
+    refused:
+    - 'f: FieldValueInvalid: Invalid value: "string": index out of range: 2 evaluating rule: self.substring(2) != '''''
+- rule: The other type of an int-or-string refuses the object
+  schema: {x-kubernetes-int-or-string: true, x-kubernetes-validations: [{rule: self > 0}]}
+  objects:
+  - {given: {f: 1}, stored: {f: 1}}
+  - given: {f: 50%}
+    refused:
+    - 'f: FieldValueInvalid: Invalid value: "": ''no such overload'': call arguments did not match a supported operator,
+      function or macro signature for rule: self > 0'
+- rule: A failure for one item refuses the object
+  schema:
+    type: array
+    maxItems: 5
+    items: {type: string, maxLength: 9}
+    x-kubernetes-validations: [{rule: 'size(self) == 0 || self.all(x, int(x) > 0)'}]
+  objects:
+  - {given: {f: ['1']}, stored: {f: ['1']}}
+  - given: {f: ['1', a]}
+    refused:
+    - 'f: FieldValueInvalid: Invalid value: "array": type conversion error from ''string'' to ''int'' evaluating rule: size(self)
+      == 0 || self.all(x, int(x) > 0)'
+- rule: Another item can outweigh a failure
+  schema:
+    type: array
+    maxItems: 5
+    items: {type: string, maxLength: 9}
+    x-kubernetes-validations: [{rule: 'self.exists(x, int(x) > 0)'}]
+  objects:
+  - {given: {f: [a, '1']}, stored: {f: [a, '1']}}
+- rule: Another item can outweigh a failure in a negation
+  schema:
+    type: array
+    maxItems: 5
+    items: {type: string, maxLength: 9}
+    x-kubernetes-validations: [{rule: '!self.all(x, int(x) > 0)'}]
+  objects:
+  - {given: {f: [a, '0']}, stored: {f: [a, '0']}}
+- rule: Another operand can outweigh a failure
+  schema:
+    type: string
+    maxLength: 30
+    x-kubernetes-validations: [{rule: isURL(self) || int(self) > 0}]
+  objects:
+  - {given: {f: 'https://example.com'}, stored: {f: 'https://example.com'}}
