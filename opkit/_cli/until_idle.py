@@ -1,5 +1,6 @@
 """Stop `opkit run --until-idle` when everything is reconciled or no more progress is possible, and summarize it."""
 
+import collections
 from collections.abc import Collection, Iterator
 
 from opkit._cli.output import echo
@@ -40,12 +41,12 @@ class Summary(Observer):
     """Collect handler calls, and format them as a table."""
 
     def __init__(self) -> None:
-        self._calls: dict[tuple[str, str, str], list[Call]] = {}
+        self._calls: dict[tuple[str, str, str, str], list[Call]] = {}
         self.bugs = 0
 
     def on_call(self, call: Call) -> None:
         where = f"{call.namespace}/{call.name}" if call.namespace else str(call.name)
-        self._calls.setdefault((call.controller, where, call.handler), []).append(call)
+        self._calls.setdefault((call.controller, call.kind, where, call.handler), []).append(call)
 
     def on_bug(self, error: BaseException) -> None:
         self.bugs += 1
@@ -70,7 +71,9 @@ class Summary(Observer):
         return table(rows)
 
     def _rows(self) -> Iterator[tuple[str, str, str, str, str, str]]:
-        for (controller, where, handler), calls in sorted(self._calls.items()):
+        kind_counts = collections.Counter(controller for controller, _ in {key[:2] for key in self._calls})
+        for (controller, kind, name, handler), calls in sorted(self._calls.items()):
+            where = f"{kind} {name}" if kind_counts[controller] > 1 else name
             last = calls[-1]
             message = redact(str(last.error or ""), last.error) or (
                 last.result.message if last.result is not None else ""

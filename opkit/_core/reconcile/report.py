@@ -57,6 +57,8 @@ class Call:
     result: Result | None = None
     error: BaseException | None = None
     controller: str = ""
+    kind: str = ""
+    """The object's kind. It is empty for a hosted kopf handler."""
 
 
 @dataclasses.dataclass(eq=False, slots=True)

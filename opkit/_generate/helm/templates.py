@@ -102,7 +102,8 @@ class _Release(Installation):
 
 def election_modes(plan: Plan, installation: Installation) -> list[LeaderElectionMode]:
     modes = [LeaderElectionMode.NONE, LeaderElectionMode.SINGLE, LeaderElectionMode.SHARDED]
-    return modes[:1] if installation.has_only_webhooks else modes[:2] if plan.kopf_handlers else modes
+    needs_one_leader = plan.kopf_handlers or plan.tasks or plan.has_wildcards
+    return modes[:1] if installation.has_only_webhooks else modes[:2] if needs_one_leader else modes
 
 
 def templates(chart: str, plan: Plan, installation: Installation, kinds: Kinds, rules_of: RulesOf) -> dict[str, str]:

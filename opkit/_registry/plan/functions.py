@@ -200,7 +200,9 @@ def declared_filter(declaration: FilterDeclaration, problems: Problems) -> Filte
 
 
 def _is_global(function: Any) -> bool:
-    return globals_of(function).get(getattr(function, "__name__", "")) is function
+    found = globals_of(function).get(getattr(function, "__name__", ""))
+    # A test may have patched it before the operator starts, or restarts.
+    return found is function or type(found).__module__ == "unittest.mock"
 
 
 def annotated_types(declarations: Iterable[Declaration]) -> Iterator[Any]:

@@ -174,7 +174,11 @@ class HandlerCall(msgspec.Struct, eq=False, kw_only=True):
         """Return the resource that a selector names. Raises `ApiError`."""
         try:
             return await self.writer.server.resolve(selector)
-        except ApiError:
+        except ApiError as error:
+            # Anyone who can install a CRD could otherwise break a handler that omits a declared group.
+            groups = {one.group for one in self.state.declared if one.group and one.may_equal(selector)}
+            if error.reason == "Ambiguous" and selector.group is None and len(groups) == 1:
+                return await self.discover(ResourceSelector(selector.name, groups.pop(), selector.version))
             self.note_missing(selector)
             raise
 

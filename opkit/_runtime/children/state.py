@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection
 from typing import NamedTuple
 
 from opkit._core.api.body import Raw, identity, is_deleting
-from opkit._core.api.resource import Resource
+from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.config.switches import Switches
 from opkit._runtime.apply.state import ApplyState, bounded, name_key
 from opkit._runtime.children.reports import Reports
@@ -49,6 +49,8 @@ class ChildrenState:
     now: Callable[[], float] = time.monotonic
     switches: Switches = dataclasses.field(default_factory=Switches)
     namespace_patterns: Collection[str] = ()
+    declared: Collection[ResourceSelector] = ()
+    """The resources that decorators name."""
     has_default_name: bool = False
     """Whether another operator may have the same name and field managers."""
     has_name_conflict: bool = False

@@ -114,7 +114,8 @@ class Runtime:
         """
         _note_own_write(write.payload, write.response)
         run = current_run.get()
-        written_by = (run.controller, identity(run.raw)) if run is not None else None
+        # Not the controller's full name, which has a version, because such a write is not recognized as an echo.
+        written_by = (f"{run.controller}@{run.resource.kind_name}", identity(run.raw)) if run is not None else None
         self.client_writes.append((write, written_by))
         # No waiting: the loop may be blocked on this thread.
         with contextlib.suppress(RuntimeError):  # the loop is closed

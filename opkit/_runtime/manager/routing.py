@@ -53,7 +53,9 @@ class WildcardRouter:
         for served in resources:
             self._by_kind.setdefault(served.resource.kind, []).append(served)
             for controller in served.controllers:
-                self._by_controller[controller.full_name] = served
+                # The second name is for the writes of injected clients.
+                for name in (controller.full_name, f"{controller.name}@{served.resource.kind_name}"):
+                    self._by_controller[name] = served
                 for key in controller.secondaries.related_kinds():
                     self._by_related.setdefault(key, []).append(served)
 

@@ -64,9 +64,13 @@ class LeaderTask:
         is_calling = self._call is not None and not self._call.done()
         return is_calling or self._what in self._runtime.invoker.pool.activities.working()
 
+    @property
+    def is_started(self) -> bool:
+        return self._supervisor is not None
+
     def start(self) -> None:
-        """Run the task whenever this replica leads. Repeated calls have no effect."""
-        if self._supervisor is None and not self._leader.is_leaving:
+        """Run the task from now on, whenever this replica leads."""
+        if not self._leader.is_leaving:
             self._supervisor = self._runtime.loop.create_task(self._supervise(), name=f"supervisor of {self._what}")
 
     def interrupt(self) -> None:

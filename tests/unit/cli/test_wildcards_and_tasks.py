@@ -114,6 +114,13 @@ def test_an_unsupported_combination_is_rejected(write, opkit_command, decorator,
     assert result.exit_code == 1 and message in result.output
 
 
+def test_a_chart_offers_no_shards(write, folder, opkit_command):
+    write(handlers=TASK)
+    opkit_command("generate", "helm", "handlers.py", "--name", "queue", "--out", "chart")
+    schema = json.loads((folder / "chart/values.schema.json").read_text())
+    assert schema["properties"]["leaderElection"]["properties"]["mode"]["enum"] == ["none", "single"]
+
+
 def test_two_tasks_need_different_names(write, opkit_command):
     write(handlers=TASK + TASK)
     assert "there already is a task consume()" in opkit_command("check").output

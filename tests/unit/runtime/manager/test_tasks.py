@@ -127,6 +127,7 @@ def test_no_task_writes_after_its_successor_under_random_faults(replicas, regist
     assert len(notes) - count in (9, 10, 11)  # exactly one task is running
 
 
+@pytest.mark.rule("12.8")
 def test_a_task_that_goes_on_can_not_write_and_is_not_started_twice(replicas, registry):
     log = []
 
@@ -275,6 +276,16 @@ def test_it_ends_before_the_shutdown_handlers_and_may_write_until_then(event_inj
     op.settle()
     op.close()
     assert seen == [True]
+
+
+def test_a_test_can_mock_it(event_injector, tmp_path, mocker):
+    (tmp_path / "handlers.py").write_text("import opkit\n@opkit.task()\nasync def consume(): raise OSError\n")
+    op = event_injector(tmp_path / "handlers.py")
+    consume = mocker.patch("handlers.consume")
+    op.settle()
+    op.restart()
+    op.settle()
+    assert consume.await_count == 2
 
 
 def test_a_task_that_waits_for_a_socket_does_not_stop_the_clock(event_injector, registry):

@@ -17,6 +17,7 @@ def names(op, resource="configmaps"):
 
 
 @BOTH_WAYS
+@pytest.mark.rule("14.9")
 def test_kinds_are_reconciled_whenever_they_are_installed(event_injector, registry, owns):
     op = event_injector(composer(registry, owns=owns))
     op.apply(crd("Site"))
@@ -302,6 +303,59 @@ def test_each_controller_has_its_metrics_and_history(event_injector, registry):
     assert [op.metric(runs, controller=name) for name in ("sites", f"shops.{GROUP}", "shops")] == [1, 1, 0]
     assert op.metric("opkit_objects", resource=f"sites.{GROUP}") == 1
     assert "configmap" in str(op.explain(site)).lower()
+
+
+def test_an_operator_without_a_named_watch_is_fit_to_lead(replicas, registry):
+    group = replicas(composer(registry), n=2)
+    group.apply(crd("Site"))
+    group.advance(60)
+    group.leader.stop()
+    group.advance(1)
+
+    assert group.leader is not None
+    assert "opkit/unready-holder" not in group.list("leases")[0].metadata["annotations"]
+
+
+def test_a_new_kind_does_not_make_a_declared_name_ambiguous(event_injector, registry):
+    @opkit.reconcile("sites.v1.example.org", registry=registry)
+    def count(cluster, patch):
+        patch.status["sites"] = len(cluster.list("sites"))
+
+    op = event_injector(composer(registry))
+    op.apply(crd("Site"))
+    named = op.add("sites.v1.example.org", "books")
+    op.settle()
+
+    assert op.get(named).status == {"sites": 1}
+
+
+def test_the_history_has_the_writes_of_an_injected_client(event_injector, registry):
+    kubernetes = pytest.importorskip("kubernetes")
+
+    @opkit.reconcile(ALL, registry=registry)
+    def create(api: kubernetes.client.ApiClient):
+        kubernetes.client.CoreV1Api(api).create_namespaced_config_map("default", config_map("page"))
+
+    op = event_injector(registry)
+    op.apply(crd("Site"))
+    site = op.add(SITES, "books")
+    op.settle()
+
+    assert "page" in str(op.explain(site))
+
+
+def test_a_task_waits_for_each_kind_that_can_be_listed(event_injector, registry):
+    results = []
+    opkit.task(registry=registry)(lambda trigger: results.append(trigger(SITES, "books", "default")))
+    op = event_injector(composer(registry))
+    op.apply(crd("Site"))
+    op.apply(crd("Shop"))
+    op.add(SITES, "books")
+    op.fail("list", "sites").delay(5)
+    op.fail("list", "shops").times(1000, status=403)
+    op.advance(10)
+
+    assert results == [True]
 
 
 def test_only_the_leader_works_and_a_standby_knows_the_new_kinds(replicas, registry):
