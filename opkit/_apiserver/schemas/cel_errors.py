@@ -30,7 +30,9 @@ _FAILURES = {
 _GO_FLOAT = re.compile(r"'[+-]?(0x[\da-f_.]+p[+-]?[\d_]+|[\d.e+-]*\d_\d[\d_.e+-]*)'", re.IGNORECASE)
 
 # In kube-apiserver, one item can decide these despite an error for another. The library stops at the error.
-_MAY_IGNORE_ERRORS = re.compile(r"\.exists\(|![\s(]*[\w.]+\.all\(|\.all\(.*\)\s*(\?|[=!]=\s*(true|false))", re.DOTALL)
+_MAY_IGNORE_ERRORS = re.compile(
+    r"\.exists\(|!\s*(\(.*|[\w.]+)\.all\(|\.all\(.*\)\s*(\?|[=!]=\s*(true|false))", re.DOTALL
+)
 
 # The functions of the library itself, apart from operators.
 _NATIVE = frozenset(
@@ -51,6 +53,8 @@ def failure(error: Exception, program: Any, variables: object, added: Collection
     is_known = called <= _NATIVE | {name.rpartition(".")[2] for name in added}
     if not is_known or _MAY_IGNORE_ERRORS.search(program.source):
         return None
+    if "size" in called and not repr(variables).isascii():
+        return None  # the library counts bytes, and not characters
     problem = str(error).splitlines()[0]
     if problem.startswith("Function 'double'") and _GO_FLOAT.search(repr(variables)):
         return None

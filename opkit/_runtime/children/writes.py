@@ -230,7 +230,7 @@ async def apply(
     lacked_origin = False
     if ownership is not None and ownership.options.group is None and handled is not None and not manager:
         for cached in call.writer.cached(resource, name, namespace):
-            if (synced := ownership.as_synced(cached)) is not None:
+            if (synced := ownership.as_synced(manifest, cached)) is not None:
                 ownership, manifest = synced, _with_marks_of(cached, manifest, synced)
     if ownership is not None and ownership.options.group is None:
         if not manager and handled is not None and meta["ownerReferences"] == [owner_reference(handled.raw)]:
@@ -375,7 +375,7 @@ class ChildPlanner(Planner):
             if wait is not None and (reason := await wait.find_reason(self.call.writer, request.body)):
                 raise wait.postpone(reason)
             return Attempt(ownership.with_origin(request.body), IF_ABSENT)
-        if request.handled is not None and (synced := ownership.as_synced(live)) is not None:
+        if request.handled is not None and (synced := ownership.as_synced(request.body, live)) is not None:
             body = with_record(_with_marks_of(live, request.body, synced), request.manager)
             complete = msgspec.structs.replace(request, body=body, is_complete=True)
             return await ChildPlanner(self.call, synced).plan(complete, live)

@@ -69,7 +69,7 @@ class Ownership(msgspec.Struct, eq=False):
         """Return whether this is a `cluster.apply` whose child needs `opkit/origin` to be adopted after a restore."""
         return self.options.group is None and self.options.controls
 
-    def as_synced(self, child: Raw) -> Ownership | None:
+    def as_synced(self, manifest: Raw, child: Raw) -> Ownership | None:
         """
         Return the ownership with which a `cluster.apply` keeps the marks of its field manager's `cluster.sync`.
 
@@ -78,6 +78,8 @@ class Ownership(msgspec.Struct, eq=False):
         """
         if not self.may_record_origin or annotation_of(child, record_key(self.manager)) is None:
             return None
+        if annotation_of(manifest, KEEP_ANNOTATION) is not None:
+            return None  # the marks of `sync` would replace it
         marks = self.marks_of(child, self.author.operator)
         if marks.group is None or marks.synced_for is not Relation.OWNER:
             return None

@@ -104,7 +104,7 @@ class KindRecord:
             await self.add([resource])
         except ApiError as error:
             # Such a child is never pruned, so the permission to write it is enough.
-            if error.status not in (400, 403):
+            if error.status not in (400, 403, 422):
                 raise
             self._call.state.reports.unwatched(resource.kind, error)
 

@@ -361,3 +361,18 @@
     x-kubernetes-validations: [{rule: isURL(self) || int(self) > 0}]
   objects:
   - {given: {f: 'https://example.com'}, stored: {f: 'https://example.com'}}
+- rule: The size of a string is in characters
+  schema:
+    type: string
+    maxLength: 30
+    x-kubernetes-validations: [{rule: 'int(self.substring(0, self.size() - 1)) > 0'}]
+  objects:
+  - {given: {f: 50€}, stored: {f: 50€}}
+- rule: One false item decides a negated conjunction despite an error
+  schema:
+    type: array
+    maxItems: 5
+    items: {type: string, maxLength: 30}
+    x-kubernetes-validations: [{rule: '!(self.size() > 0 && self.all(x, int(x) > 0))'}]
+  objects:
+  - {given: {f: [a, '0']}, stored: {f: [a, '0']}}

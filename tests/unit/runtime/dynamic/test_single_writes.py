@@ -193,3 +193,39 @@ def test_a_reference_sees_the_content_of_a_kind_that_was_watched_for_children(re
     op.settle()
     assert op.get(SHOP).status["data"] == {"color": "green"}
     assert not any(call.error for call in op.calls())
+
+
+def test_a_child_stays_cached_when_another_controller_stops_watching_its_kind(event_injector, registry):
+    @opkit.reconcile(BUNDLES, owns="*", label_selector="extras", registry=registry)
+    async def extras(cluster):
+        await cluster.sync([{**CONFIG, "metadata": {"name": "extra"}}])
+
+    @opkit.reconcile(BUNDLES, owns="*", label_selector="!extras", registry=registry)
+    async def main(body, cluster, secondary, patch):
+        found = secondary(*SETTINGS) or await cluster.create(CONFIG, owner=body)
+        patch.status["data"] = found.get("data")
+
+    op = event_injector(named(registry))
+    op.add(*SHOP)
+    other = op.add(BUNDLES, "other", labels={"extras": "yes"})
+    op.settle()
+    op.delete(other)
+    op.advance(1300)
+    op.modify(SETTINGS, {"data": {"color": "red"}})
+    op.settle()
+
+    assert op.get(SHOP).status["data"]["color"] == "red"
+
+
+def test_a_child_is_written_although_admission_rejects_the_record(event_injector, registry, caplog):
+    @opkit.reconcile(BUNDLES, owns="*", registry=registry)
+    async def reconcile(body, cluster):
+        await cluster.apply(CONFIG, owner=body)
+
+    op = event_injector(named(registry))
+    op.fail("patch", "bundles").times(100, status=422)
+    op.add(*SHOP)
+    op.settle()
+
+    assert op.exists(SETTINGS)
+    assert "Changes of a ConfigMap trigger no reconcile" in caplog.text

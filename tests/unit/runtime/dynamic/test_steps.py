@@ -85,3 +85,16 @@ def test_a_child_that_is_applied_but_not_listed_is_never_pruned(registry, start,
         op.advance(5)
         assert op.get(SETTINGS).uid == uid
     assert not any(call.error for call in op.calls())
+
+
+def test_an_apply_can_mark_a_synced_child_to_be_kept(event_injector, registry, owns):
+    op = event_injector(in_steps(registry, owns))
+    op.add(*SHOP, spec={"applied": [], "listed": [CONFIG]})
+    op.settle()
+    kept = {**CONFIG, "metadata": {**CONFIG["metadata"], "annotations": {"opkit/keep": "true"}}}
+    op.modify(SHOP, {"spec": {"applied": [kept, SERVER]}})
+    op.settle()
+    op.delete(SHOP)
+    op.settle()
+
+    assert op.get(SETTINGS).annotations["opkit/keep"] == "true"
