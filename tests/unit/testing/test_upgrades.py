@@ -107,6 +107,7 @@ def imported(handlers, monkeypatch):
             patch.status["release"] = "{name}"
         """
         monkeypatch.syspath_prepend(handlers(text, name=name).parent)
+        monkeypatch.delitem(sys.modules, name, raising=False)  # a command in an earlier test may have loaded one
         names.append(name)
         return importlib.import_module(name)
 
