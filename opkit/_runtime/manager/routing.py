@@ -111,7 +111,7 @@ class CacheRouter:
         self._by_owner: dict[ServedResource | None, dict[Route, None]] = {}
         self._referrers: dict[_Wanted, dict[tuple[Route, str], None]] = {}
         self._last_kinds = {uid: found for uid in store if (found := owner_kinds(store.get(uid) or {}))}
-        """By UID: the kinds that have been told of a child, and so must also learn that it has left them."""
+        """By UID: the owner kinds in a child's last event, whose indexes must be updated if it leaves them."""
 
     def add(self, route: Route) -> None:
         self.routes.append(route)

@@ -18,6 +18,7 @@ from opkit._runtime.handlers.failures import describe_failure
 from opkit._runtime.handlers.run import Calls, Source
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.handlers.values import Stopping, TaskTrigger
+from opkit.errors import is_not_leading
 
 logger = get_logger("opkit.activities")
 
@@ -162,4 +163,7 @@ class LeaderTask:
         stopping.set()
         if threads := runtime.invoker.pool.activities.running(self._what):
             await asyncio.wait(threads)
+        for late in (failure, *(thread.exception() for thread in threads if not thread.cancelled())):
+            if self._interrupted.is_set() and isinstance(late, Exception) and not is_not_leading(late):
+                logger.warning("The task %s failed while it was stopping.", self.name, exc_info=late)
         return failure

@@ -589,3 +589,35 @@ def test_a_lookup_stays_answered_while_discovery_starts_again(scenario):
     one.server.found["other.com"] = [OTHERS]
     one.go(5)
     assert one.topologies[seen:] and all(FLOATING in topology.claims for topology in one.topologies[seen:])
+
+
+@pytest.mark.rule("14.7", "14.9")
+def test_a_wildcard_is_polled_for_and_keeps_its_kinds_without_permission_on_crds(scenario):
+    one = scenario
+    one.server.watching["customresourcedefinitions"] = one.server.refuses
+    one.server.definitions = {"webs.example.com": Forbidden("no")}
+    one.server.found["example.com"] = []
+    one.follow(ResourceSelector("*", "example.com"))
+    one.go(600)
+    assert one.last == {}
+    one.server.found["example.com"] = [V1]
+    one.go(31)
+    assert one.last == {"webs.example.com": "webs.v1.example.com"}
+    one.server.found["example.com"] = []
+    one.go(600)
+    assert one.last == {"webs.example.com": "webs.v1.example.com"}
+
+
+@pytest.mark.rule("14.9")
+def test_a_wildcard_drops_a_kind_only_once_its_crd_is_gone_and_is_not_polled(scenario):
+    one = scenario
+    one.follow(ResourceSelector("*", "example.com"))
+    one.go(600)
+    one.server.change(**{"example.com": []})
+    one.go(600)
+    assert one.last == {"webs.example.com": "webs.v1.example.com"}
+    del one.server.definitions["webs.example.com"]
+    one.server.change()
+    one.go(600)
+    assert one.last == {}
+    assert one.server.count("example.com", one.loop.time() - 300, within=300) == 0

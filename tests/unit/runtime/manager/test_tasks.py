@@ -278,6 +278,25 @@ def test_it_ends_before_the_shutdown_handlers_and_may_write_until_then(event_inj
     assert seen == [True]
 
 
+@pytest.mark.parametrize("is_async", [True, False])
+def test_an_exception_while_it_stops_is_logged(event_injector, registry, is_async, caplog):
+    def plain(stopping):
+        stopping.wait()
+        raise OSError("the offset was not saved")
+
+    async def in_loop():
+        try:
+            await asyncio.Event().wait()
+        finally:
+            raise OSError("the offset was not saved")
+
+    opkit.task(registry=registry)(in_loop if is_async else plain)
+    op = event_injector(registry)
+    op.lose_leadership()
+
+    assert "failed while it was stopping" in caplog.text and "the offset was not saved" in caplog.text
+
+
 def test_a_test_can_mock_it(event_injector, tmp_path, mocker):
     (tmp_path / "handlers.py").write_text("import opkit\n@opkit.task()\nasync def consume(): raise OSError\n")
     op = event_injector(tmp_path / "handlers.py")
