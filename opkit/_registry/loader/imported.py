@@ -168,10 +168,10 @@ def declared_by(modules: Collection[ModuleType]) -> Registry:
 def is_declared_by(declaration: Declaration, modules: Collection[ModuleType], files: Collection[str | None]) -> bool:
     """Return whether a declaration comes from one of these modules, which have these files."""
     scope = getattr(inspect.unwrap(declaration.function), "__globals__", {})
-    if scope.get("__file__") in files:  # exclude a dropped or renamed module of the same file
-        return any(scope is vars(module) for module in modules)
-    name = getattr(declaration.function, "__module__", None)
-    return declaration.place.file in files or any(name == module.__name__ for module in modules)
+    names = {module.__name__ for module in modules}
+    if scope.get("__file__") in files or scope.get("__name__") in names:
+        return any(scope is vars(module) for module in modules)  # a dropped module may have the same file or name
+    return declaration.place.file in files or getattr(declaration.function, "__module__", None) in names
 
 
 def _statement(declaration: Declaration) -> object:

@@ -1,6 +1,7 @@
 """Test unchanged kopf handlers in the event injector and in replica groups."""
 
 import importlib
+import pathlib
 import sys
 import threading
 
@@ -375,6 +376,22 @@ def test_a_module_that_the_test_imported_is_used(event_injector, source, monkeyp
         assert len(op.calls("created")) == 1
         op.close()
     assert registered() == before
+
+
+def test_an_earlier_module_with_the_same_name_adds_no_handlers(event_injector, source, monkeypatch, request):
+    monkeypatch.syspath_prepend(source(TIMER, name="namesake").parent)
+    request.addfinalizer(lambda: sys.modules.pop("namesake"))
+    earlier = importlib.import_module("namesake")
+    del sys.modules["namesake"]
+    other = pathlib.Path(earlier.__file__).parent / "other"
+    other.mkdir()
+    source(LIFECYCLE, name="namesake").move_into(other)
+    monkeypatch.syspath_prepend(other)
+
+    op = event_injector(importlib.import_module("namesake"))
+    op.add("things", "a", spec={"n": 1})
+    op.advance(61)
+    assert [call.handler for call in op.calls()] == ["created"]
 
 
 @pytest.mark.full
