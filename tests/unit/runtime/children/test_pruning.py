@@ -103,6 +103,28 @@ def test_a_finalizer_does_not_prune_before_the_garbage_collector_has_orphaned(ev
 
 
 @pytest.mark.rule("13.15")
+def test_a_finalizer_does_not_prune_after_a_second_request_has_asked_to_orphan(event_injector, registry):
+    @opkit.reconcile(*APPS, owns=["configmaps"], registry=registry)
+    async def reconcile(cluster):
+        await cluster.sync([config("store")])
+
+    @opkit.finalizer(*APPS, registry=registry)
+    async def cleanup(cluster):
+        await asyncio.sleep(5)
+        await cluster.sync([])
+
+    op = event_injector(registry)
+    app = op.add("apps", "a", spec={})
+    op.settle()
+    op.delete(app, propagation="background")
+    op.advance(1)
+    op.watch("apps").silence()
+    op.delete(app, propagation="orphan")
+    op.advance(10)
+    assert op.calls("cleanup") and op.exists("configmaps", "store")
+
+
+@pytest.mark.rule("13.15")
 def test_a_child_that_another_controllers_finalizer_call_has_written_is_pruned(event_injector, registry):
     opkit.reconcile(*APPS, controller="audit", registry=registry)(lambda: None)
 
