@@ -113,7 +113,7 @@ def test_a_finalizer_does_not_prune_after_a_second_request_has_asked_to_orphan(e
         await asyncio.sleep(5)
         await cluster.sync([])
 
-    op = event_injector(registry)
+    op = event_injector(registry, collect_garbage=False)
     app = op.add("apps", "a", spec={})
     op.settle()
     op.delete(app, propagation="background")
