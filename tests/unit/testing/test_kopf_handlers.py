@@ -379,16 +379,16 @@ def test_a_module_that_the_test_imported_is_used(event_injector, source, monkeyp
 
 
 def test_an_earlier_module_with_the_same_name_adds_no_handlers(event_injector, source, monkeypatch, request):
-    monkeypatch.syspath_prepend(source(TIMER, name="namesake").parent)
-    request.addfinalizer(lambda: sys.modules.pop("namesake"))
-    earlier = importlib.import_module("namesake")
-    del sys.modules["namesake"]
+    monkeypatch.syspath_prepend(source(TIMER, name="same_name").parent)
+    request.addfinalizer(lambda: sys.modules.pop("same_name"))
+    earlier = importlib.import_module("same_name")
+    del sys.modules["same_name"]
     other = pathlib.Path(earlier.__file__).parent / "other"
     other.mkdir()
-    source(LIFECYCLE, name="namesake").move_into(other)
+    source(LIFECYCLE, name="same_name").move_into(other)
     monkeypatch.syspath_prepend(other)
 
-    op = event_injector(importlib.import_module("namesake"))
+    op = event_injector(importlib.import_module("same_name"))
     op.add("things", "a", spec={"n": 1})
     op.advance(61)
     assert [call.handler for call in op.calls()] == ["created"]
