@@ -14,6 +14,7 @@ import re
 import sys
 import sysconfig
 import traceback
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
@@ -113,22 +114,27 @@ class RunFilter(logging.Filter):
 
 
 class PrefixFormatter(UserTracebackFormatter):
-    """Prefix messages with `[namespace/name]` and the controller."""
+    """Prefix messages with `Kind [namespace/name]` and the controller."""
 
     def format(self, record: logging.LogRecord) -> str:
         reference = getattr(record, "k8s_ref", None)
         if reference:
-            namespace, name = reference.get("namespace"), reference.get("name")
-            where = f"{namespace}/{name}" if namespace else str(name)
             controller, message = getattr(record, "controller", None), record.getMessage()
             # A controller has its handler's name by default, with which the result of a run begins.
             if controller and not message.startswith((f"{controller} succeeded ", f"{controller} failed ")):
                 message = f"{controller}: {message}"
             # A copy, since other logging handlers get the same record.
             record = copy.copy(record)
-            record.msg = f"[{where}] {message}"
+            record.msg = f"{_object_prefix(reference)} {message}"
             record.args = ()
         return super().format(record)
+
+
+def _object_prefix(reference: Mapping[str, Any]) -> str:
+    """Return `Kind [namespace/name]`, without the parts that the reference lacks."""
+    where = "/".join(filter(None, (reference.get("namespace"), reference.get("name"))))
+    kind = reference.get("kind")
+    return f"{kind} [{where}]" if kind else f"[{where}]"
 
 
 def configure(
@@ -239,8 +245,7 @@ def _json_formatter(prefix: bool, reference_key: str, process: int | None) -> Us
             if reference:
                 log_data[reference_key] = reference
                 if prefix:
-                    where = "/".join(filter(None, (reference.get("namespace"), reference.get("name"))))
-                    log_data["message"] = f"[{where}] {log_data['message']}"
+                    log_data["message"] = f"{_object_prefix(reference)} {log_data['message']}"
 
     return Formatter(reserved_attrs=[*RESERVED_ATTRS, "k8s_ref"], timestamp=True)
 

@@ -71,7 +71,7 @@ def _logging_options(function: Callable[..., Any]) -> Callable[..., Any]:
     @click.option(
         "--log-format", type=click.Choice(_FORMATS), default="full", show_default=True, help="The log format."
     )
-    @click.option("--log-prefix/--no-log-prefix", default=None, help="Put [namespace/name] before messages.")
+    @click.option("--log-prefix/--no-log-prefix", default=None, help="Put `Kind [namespace/name]` before messages.")
     @click.option(
         "--log-refkey", help="The key under which JSON logs identify the reconciled object.  [default: object]"
     )

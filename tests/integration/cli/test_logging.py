@@ -93,6 +93,12 @@ def test_handler_and_opkit_lines_share_the_run_fields(said):
     assert own["controller"] == "go" and own["attempt"] == 1 and re.fullmatch("[0-9a-f]{12}", own["run"])
 
 
+def test_the_prefix_of_a_json_message_names_the_kind(said):
+    text = said(options=["--log-format", "json", "--log-prefix"])
+    messages = [json.loads(line)["message"] for line in text.splitlines() if line[:1] == "{"]
+    assert "ConfigMap [default/a] WORDS" in messages
+
+
 @pytest.mark.full
 def test_cache_sync_is_logged_with_the_resources(said):
     assert "Caches synced: configmaps (1)." in said()

@@ -258,8 +258,8 @@ def test_data_file_keeps_objects_between_runs(folder):
 @pytest.mark.parametrize(
     ("log_format", "check"),
     [
-        pytest.param("plain", lambda line: line == "[default/w1] reconcile: hello", id="plain"),
-        pytest.param("full", lambda line: line.endswith("[default/w1] reconcile: hello"), id="full"),
+        pytest.param("plain", lambda line: line == "Widget [default/w1] reconcile: hello", id="plain"),
+        pytest.param("full", lambda line: line.endswith("] Widget [default/w1] reconcile: hello"), id="full"),
     ],
 )
 @pytest.mark.full(keep=1)

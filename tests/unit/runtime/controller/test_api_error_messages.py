@@ -116,7 +116,7 @@ def test_a_message_forges_no_log_line(reports):
     assert len(reports(raising(opkit.ApiError.of(403, message=forged)))[0].splitlines()) == 1
 
 
-@pytest.mark.parametrize(("controller", "prefix"), [(None, "[default/a] "), ("apps", "[default/a] apps: ")])
+@pytest.mark.parametrize(("controller", "prefix"), [(None, "App [default/a] "), ("apps", "App [default/a] apps: ")])
 def test_the_log_names_a_handler_once(event_injector, registry, caplog, controller, prefix):
     @opkit.reconcile(*APPS, controller=controller, registry=registry)
     async def reconcile(): ...
