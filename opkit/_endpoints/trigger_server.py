@@ -2,11 +2,10 @@
 Accept reconcile requests over HTTP at `POST /reconcile/<resource>[/<namespace>]/<name>`.
 
 The status is 202 if the request was queued, 401 without the token, 404 for an unknown object, 429 when rate-limited,
-and 503 while the operator cannot accept requests.
+500 if the token file cannot be read, and 503 while the operator cannot accept requests.
 """
 
 import asyncio
-import hmac
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple
 
@@ -18,6 +17,7 @@ from opkit._core.config.settings import Role
 from opkit._core.timing.backoff import TokenBucket
 from opkit._core.timing.clock import LoopClock
 from opkit._endpoints.server.routes import RouteGroup
+from opkit._endpoints.status.authentication import Authenticator, TokenCheck
 from opkit.errors import ApiError, NotFound, QueueBackendError
 lazy from opkit._runtime.operator import Operator
 
@@ -96,16 +96,15 @@ async def _acknowledge(operator: Operator) -> TriggerResult:
 
 
 class _Server:
-    def __init__(self, submit: Submit, token: str) -> None:
-        if not token:
-            raise ValueError("the bearer token for the reconcile trigger endpoint is empty")
+    def __init__(self, submit: Submit, check_token: TokenCheck) -> None:
         self._submit = submit
-        self._token = token.encode()
+        self._authenticator = Authenticator(check_token=check_token)
         self._bucket = TokenBucket(_BURST, 1 / _RATE)
 
     async def answer(self, request: aiohttp.web.Request) -> aiohttp.web.Response:
-        if not _is_allowed(request, self._token):
-            return _response(TriggerResult(401, "a bearer token is needed"))
+        refused = await self._authenticator.check_bearer(request.headers, request.remote or "", LoopClock().now())
+        if refused is not None:
+            return _response(TriggerResult(*refused))
         # Check this after the token, so that unauthenticated clients cannot use up the limit.
         if not self._bucket.try_take(now := LoopClock().now()):
             wait = self._bucket.wait(now)
@@ -119,12 +118,6 @@ class _Server:
 def _object_from_path(request: aiohttp.web.Request) -> tuple[str, str | None, str]:
     place = request.match_info
     return place["resource"], place.get("namespace"), place["name"]
-
-
-def _is_allowed(request: aiohttp.web.Request, token: bytes) -> bool:
-    scheme, _, given = request.headers.get("Authorization", "").partition(" ")
-    # Compare in constant time, to prevent timing attacks.
-    return scheme.lower() == "bearer" and hmac.compare_digest(given.strip().encode("utf-8", "replace"), token)
 
 
 async def _forward(request: aiohttp.web.Request, address: str) -> aiohttp.web.Response:
@@ -147,18 +140,18 @@ def _response(result: TriggerResult, wait: int = 1) -> aiohttp.web.Response:
     return aiohttp.web.json_response(body, status=result.status, headers=headers)
 
 
-def route_group(operator: Operator, token: str) -> RouteGroup:
+def route_group(operator: Operator, check_token: TokenCheck) -> RouteGroup:
     """Return the `POST /reconcile/...` routes of an operator, protected by a bearer token."""
 
     async def submit(resource: str, namespace: str | None, name: str) -> TriggerResult:
         return await trigger(operator, resource, namespace, name)
 
-    return route_group_for(submit, token)
+    return route_group_for(submit, check_token)
 
 
-def route_group_for(submit: Submit, token: str) -> RouteGroup:
+def route_group_for(submit: Submit, check_token: TokenCheck) -> RouteGroup:
     """Return `POST /reconcile/...` routes that call `submit`, protected by a bearer token."""
-    return _routes(_Server(submit, token).answer)
+    return _routes(_Server(submit, check_token).answer)
 
 
 def internal_route_group(operator: Operator) -> RouteGroup:

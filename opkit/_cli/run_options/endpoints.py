@@ -32,7 +32,7 @@ lazy from opkit._endpoints.metrics import routes as metrics_routes
 lazy from opkit._endpoints.metrics.routes import with_authentication
 lazy from opkit._endpoints.server import listeners as server
 lazy from opkit._endpoints.server.listeners import Listener, group_by_address
-lazy from opkit._endpoints.status.authentication import Authenticator, TokenCheck, TokenFile, read_token
+lazy from opkit._endpoints.status.authentication import Authenticator, TokenCheck, TokenFile
 lazy from opkit._endpoints.status.state import OperatorStatus
 lazy from opkit._endpoints.status.token_review import METRICS_URL, STATUS_URL, ReviewCache, Reviewer
 lazy from opkit._endpoints.webhooks import pki
@@ -50,7 +50,7 @@ class RouteProvider(Protocol):
     def metrics(self) -> RouteGroup:
         """Return the metrics route. Raises `ValueError` if prometheus-client is not installed."""
 
-    def triggers(self, token: str) -> RouteGroup:
+    def triggers(self, check_token: TokenCheck) -> RouteGroup:
         """Return the HTTP routes that trigger a reconcile, protected by a bearer token."""
 
     def token_reviewer(self, url: str) -> TokenCheck:
@@ -70,8 +70,8 @@ class OperatorRoutes:
     def metrics(self) -> RouteGroup:
         return metrics_routes.route_group(self._operator)
 
-    def triggers(self, token: str) -> RouteGroup:
-        return trigger_server.route_group(self._operator, token)
+    def triggers(self, check_token: TokenCheck) -> RouteGroup:
+        return trigger_server.route_group(self._operator, check_token)
 
     def token_reviewer(self, url: str) -> TokenCheck:
         return ReviewCache(Reviewer(self._operator, url))
@@ -248,9 +248,9 @@ def _triggers(address: str | None, token_file: str | None) -> Iterator[_EnabledE
     if address is not None:
         if token_file is None:
             raise ValueError("--trigger needs --trigger-token FILE: a file with the token that callers have to send")
-        token = read_token(token_file)
+        check_token = TokenFile(token_file)
         yield _EnabledEndpoint(
-            "--trigger", parse_address(address, "--trigger"), lambda provider: provider.triggers(token)
+            "--trigger", parse_address(address, "--trigger"), lambda provider: provider.triggers(check_token)
         )
 
 
@@ -268,12 +268,12 @@ def _web_ui(
             "FILE or --ui-token kubernetes"
         )
     is_reviewed = token_from == REVIEWED
-    token = read_token(token_from) if token_from is not None and not is_reviewed else None
+    token_file = TokenFile(token_from) if token_from is not None and not is_reviewed else None
     folder = Path(certificates) if certificates is not None else None
 
     def group(provider: RouteProvider) -> RouteGroup:
-        check_token = provider.token_reviewer(STATUS_URL) if is_reviewed else None
-        return provider.state(Authenticator(names, token, check_token=check_token, has_tls=folder is not None))
+        check_token = provider.token_reviewer(STATUS_URL) if is_reviewed else token_file
+        return provider.state(Authenticator(names, check_token=check_token, has_tls=folder is not None))
 
     yield _EnabledEndpoint("--ui", place, group, folder)
 

@@ -107,7 +107,7 @@ def with_authentication(group: RouteGroup, authenticator: Authenticator) -> Rout
     """Return the same routes with a token check. Other routes on their port, such as the probes, are not affected."""
 
     async def serve(handler: aiohttp.typedefs.Handler, request: aiohttp.web.Request) -> aiohttp.web.StreamResponse:
-        rejection = await authenticator.check_scrape(request.headers, request.remote or "", LoopClock().now())
+        rejection = await authenticator.check_bearer(request.headers, request.remote or "", LoopClock().now())
         if rejection is None:
             return await handler(request)
         status, reason = rejection

@@ -1,5 +1,5 @@
 """
-Authenticate requests to the status API and for the metrics.
+Authenticate requests to the status API, for the metrics, and that trigger a reconcile.
 
 For the status API, the `Host` header must be allowed, which prevents DNS rebinding. If a token is configured, a request
 also needs that bearer token or a session cookie, and wrong tokens are rate-limited.
@@ -90,7 +90,6 @@ class Authenticator:
     def __init__(
         self,
         names: Collection[str] = (),
-        token: str | None = None,
         *,
         check_token: TokenCheck | None = None,
         has_tls: bool = False,
@@ -98,11 +97,10 @@ class Authenticator:
         """
         Accept requests whose `Host` header is a loopback address or one of `names`.
 
-        Requests must also carry the bearer token `token`, or one that `check_token` accepts. If neither is given, no
-        credentials are required.
+        Requests must also carry a bearer token that `check_token` accepts. Without it, no credentials are required.
         """
         self._names = {name.lower() for name in names}
-        self._check_token = check_token if token is None else static_token_check(token)
+        self._check_token = check_token
         self._sessions = Sessions(has_tls=has_tls)
         self._wrong: BoundedDict[str, collections.deque[float]] = BoundedDict(_MAX_CLIENTS)
         self._locks: weakref.WeakValueDictionary[str, asyncio.Lock] = weakref.WeakValueDictionary()
@@ -128,11 +126,12 @@ class Authenticator:
             return _NO_TOKEN if token is None else await self._check_token(token, now)
         return await self._check(self._check_token, token, _rate_limit_key(caller), now)
 
-    async def check_scrape(self, headers: Mapping[str, str], caller: str, now: float) -> Rejection | None:
+    async def check_bearer(self, headers: Mapping[str, str], caller: str, now: float) -> Rejection | None:
         """
         Check only a request's bearer token. Return the status and reason to reject it with, or `None`.
 
-        Prometheus names a pod's IP address as the host, and must not be locked out by others behind the same proxy.
+        A client such as Prometheus names a pod's IP address as the host, and must not be locked out by others behind
+        the same proxy.
         """
         assert self._check_token is not None
         if not (token := _bearer(headers)):
@@ -165,17 +164,6 @@ class Authenticator:
         self._wrong.renew(caller, collections.deque(maxlen=_MAX_FAILURES)).append(now)
 
 
-def static_token_check(token: str) -> TokenCheck:
-    """Return a function that accepts only this static bearer token."""
-    right = token.encode()
-
-    async def check_token(given: str, now: float) -> Rejection | None:
-        # Compare in constant time, to prevent timing attacks.
-        return None if hmac.compare_digest(given.encode("utf-8", "replace"), right) else INVALID_TOKEN
-
-    return check_token
-
-
 def _rate_limit_key(caller: str) -> str:
     """Return the rate-limit key of a client: its IPv4 address, or its IPv6 /64 network."""
     try:
@@ -199,7 +187,7 @@ def _host(header: str) -> str:
     return header.partition(":")[0]
 
 
-def read_token(file: str) -> str:
+def _read_token(file: str) -> str:
     """Return the token in a file. Raises `ValueError` if there is none."""
     try:
         token = reader.read_token(file)
@@ -216,18 +204,19 @@ class TokenFile:
     def __init__(self, file: str) -> None:
         """Read the file. Raises `ValueError` if it has no token."""
         self._file = file
-        self._first_token = read_token(file)
+        self._first_token = _read_token(file)
         self._can_reread = os.path.isfile(file)  # unlike a pipe
         self._is_broken = False
 
     async def __call__(self, token: str, now: float) -> Rejection | None:
         """Return the reason to reject a token, or `None` if it is valid."""
         try:
-            expected = read_token(self._file) if self._can_reread else self._first_token
+            expected = _read_token(self._file) if self._can_reread else self._first_token
         except ValueError as error:
             if not self._is_broken:
                 logger.warning("Rejecting all tokens until the token file is restored: %s", error)
             self._is_broken = True
             return 500, "cannot read the token file; see the operator's log"
         self._is_broken = False
-        return await static_token_check(expected)(token, now)
+        # Compare in constant time, to prevent timing attacks.
+        return None if hmac.compare_digest(token.encode("utf-8", "replace"), expected.encode()) else INVALID_TOKEN

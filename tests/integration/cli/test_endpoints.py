@@ -13,6 +13,7 @@ import pytest
 from opkit.testing import EmbeddedCluster
 from tests.support.client import eventually
 from tests.support.internals import free_port
+from tests.support.tokens import replace_token
 
 HANDLERS = """
 import datetime, os
@@ -55,8 +56,8 @@ MODES = {
 }
 
 
-def request(address, path, method="GET"):
-    sent = urllib.request.Request(f"http://{address}{path}", None, {"Authorization": f"Bearer {TOKEN}"}, method=method)
+def request(address, path, method="GET", token=TOKEN):
+    sent = urllib.request.Request(f"http://{address}{path}", None, {"Authorization": f"Bearer {token}"}, method=method)
     try:
         response = urllib.request.urlopen(sent, timeout=20)
     except urllib.error.HTTPError as error:
@@ -132,3 +133,28 @@ def test_the_metrics_token_protects_only_the_metrics(tmp_path, mode):
             assert [request(address, path)[0] for path in ("/metrics", "/healthz", "/readyz")] == [401, 200, 200]
             (tmp_path / "scraper").write_text(TOKEN)
             assert b"opkit_" in request(address, "/metrics")[1]
+
+
+@pytest.mark.parametrize("mode", ["plain", "processes"])
+def test_only_the_current_token_in_the_file_triggers_a_reconcile(tmp_path, mode):
+    (tmp_path / "handlers.py").write_text(HANDLERS)
+    (tmp_path / "objects.json").write_text("\n".join(map(json.dumps, OBJECTS)))
+    file = tmp_path / "token"
+    replace_token(file, "old")
+    ((options, _),) = MODES[mode]
+
+    def trigger(token):
+        return request(address, "/reconcile/configmaps/default/one", "POST", token)[0]
+
+    with (
+        EmbeddedCluster([tmp_path / "objects.json"]) as server,
+        replica(tmp_path, {**os.environ, "KUBECONFIG": str(server.kubeconfig)}, options) as address,
+    ):
+        eventually(lambda: phase_of(address) == "ready" and trigger("old") == 202, 60)
+        replace_token(file, "new")
+        assert trigger("old") == 401
+        eventually(lambda: trigger("new") == 202)  # 503 while the object's shard moves
+        file.write_text("")
+        assert (trigger("new"), trigger("")) == (500, 401)
+        file.unlink()
+        assert trigger("new") == 500

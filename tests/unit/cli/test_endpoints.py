@@ -1,6 +1,7 @@
 """Test the endpoint options that need no running operator."""
 
 import asyncio
+from pathlib import Path
 
 import click
 import click.testing
@@ -8,6 +9,7 @@ import pytest
 
 from opkit._cli.run_options.endpoints import endpoint_options
 from opkit._endpoints.server.routes import RouteGroup
+from tests.support.tokens import replace_token
 
 
 class Shown:
@@ -58,3 +60,31 @@ def test_ui_tls_sets_the_certificates_and_a_secure_cookie(tmp_path, has_tls):
     assert listener.certificates == (tmp_path if has_tls else None)
     cookie = guard.cookie({"Host": "localhost", "Authorization": "Bearer t"}, 0.0)
     assert cookie.endswith("; Secure") == has_tls
+
+
+def signed_in(guard, token):
+    """Start a browser session, and return a function that checks a request with its cookie."""
+    cookie = guard.cookie({"Host": "localhost", "Authorization": f"Bearer {token}"}, 0.0).partition(";")[0]
+    return lambda: asyncio.run(guard.check_request({"Host": "localhost", "Cookie": cookie}, "", 0.0))
+
+
+@pytest.mark.rule("16.5")
+def test_replacing_the_ui_token_ends_the_old_token_and_its_sessions(tmp_path):
+    replace_token(tmp_path / "token", "old")
+    _, guard = asked("--ui-token", tmp_path / "token")
+    check_session = signed_in(guard, "old")
+    assert check_session() is None
+    replace_token(tmp_path / "token", "new")
+    assert check_session() == check_request(guard, "old") == (401, "invalid token")
+    assert check_request(guard, "new") is None
+
+
+@pytest.mark.rule("16.5")
+@pytest.mark.parametrize("damage", [Path.unlink, lambda file: file.write_text("\n")], ids=["missing", "empty"])
+def test_a_ui_token_file_without_a_token_admits_no_one(tmp_path, damage):
+    (tmp_path / "token").write_text("old")
+    _, guard = asked("--ui-token", tmp_path / "token")
+    check_session = signed_in(guard, "old")
+    damage(tmp_path / "token")
+    refusal = 500, "cannot read the token file; see the operator's log"
+    assert check_session() == check_request(guard, "old") == check_request(guard, "") == refusal

@@ -11,6 +11,7 @@ from opkit._endpoints import trigger_server
 from opkit._endpoints.server.address import Address
 from opkit._endpoints.server.listeners import group_by_address, opened
 from opkit._endpoints.server.routes import HttpEndpoint
+from tests.support.tokens import accept_secret
 
 
 class Replica:
@@ -41,7 +42,7 @@ class Replica:
 async def send_trigger(replicas, token="secret"):
     """Serve all replicas, resolve each `owner` to its address, and send a trigger to the first."""
     endpoints = [
-        HttpEndpoint("--trigger", Address("127.0.0.1", 0), trigger_server.route_group(one, "secret"))
+        HttpEndpoint("--trigger", Address("127.0.0.1", 0), trigger_server.route_group(one, accept_secret))
         for one in replicas
     ]
     async with opened(group_by_address(endpoints)) as addresses, aiohttp.ClientSession() as session:

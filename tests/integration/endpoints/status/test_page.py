@@ -7,6 +7,7 @@ import pytest
 
 from opkit._endpoints.dashboard.routes import document, route_group
 from tests.integration.endpoints.status.test_routes import served
+from tests.support.tokens import accept_secret
 
 LARGEST = 60_000
 
@@ -43,7 +44,7 @@ def test_document_needs_no_token_but_checks_the_host():
     """The document contains the sign-in form."""
 
     async def main():
-        async with served(route_group, token="secret") as (client, _):
+        async with served(route_group, check_token=accept_secret) as (client, _):
             assert (await client.request("/"))[0] == 200
             assert (await client.request("/api/v1/overview"))[0] == 401
             assert (await client.request("/", Host="evil.example"))[0] == 421

@@ -16,10 +16,11 @@ from opkit._endpoints.server.listeners import group_by_address, opened
 from opkit._endpoints.server.routes import HttpEndpoint
 from opkit._endpoints.status import feed
 from opkit._endpoints.status import routes as module
-from opkit._endpoints.status.authentication import Authenticator
+from opkit._endpoints.status.authentication import Authenticator, TokenFile
 from opkit._endpoints.status.routes import PATHS, route_group
 from opkit._endpoints.status.state import OperatorStatus
 from tests.support.internals import ClusterStore, SimulatedCluster
+from tests.support.tokens import accept_secret, replace_token
 
 SECRET = "c2VjcmV0LXRoYXQtbm9ib2R5LW1heS1zZWU="
 
@@ -111,7 +112,7 @@ def test_each_path_checks_the_host_and_the_token(path):
     path = path.format(resource="secrets", namespace="shop", name="bad")
 
     async def main():
-        async with served(token="secret") as (client, _):
+        async with served(check_token=accept_secret) as (client, _):
             assert (await client.request(path, Host="evil.example"))[0] == 421
             assert (await client.request(path))[0] == 401
 
@@ -122,7 +123,7 @@ def test_each_path_checks_the_host_and_the_token(path):
 def test_sign_in_cookie_authenticates_requests_and_event_streams():
 
     async def main():
-        async with served(token="secret") as (client, _):
+        async with served(check_token=accept_secret) as (client, _):
             async with aiohttp.ClientSession(cookie_jar=aiohttp.CookieJar(unsafe=True)) as session:  # for an IP address
                 browser = Client(session, client.address)
                 assert (await browser.request("/sign-in", Authorization="Bearer wrong"))[0] == 401
@@ -153,6 +154,23 @@ def test_event_stream_closes_when_its_token_is_revoked(monkeypatch):
                 with pytest.raises(aiohttp.ClientPayloadError):
                     await asyncio.wait_for(answer.read(), 10)
             assert len(verdicts) == 1
+
+    asyncio.run(main())
+
+
+@pytest.mark.rule("16.5")
+def test_event_stream_closes_when_its_token_file_is_replaced(monkeypatch, tmp_path):
+    monkeypatch.setattr(module, "_RECHECK_INTERVAL", 0.01)
+    replace_token(tmp_path / "token", "old")
+
+    async def main():
+        async with served(check_token=TokenFile(str(tmp_path / "token"))) as (client, _):
+            headers = {"Authorization": "Bearer old"}
+            async with client.session.get(f"http://{client.address}/api/v1/stream", headers=headers) as answer:
+                assert "controllers" in await event(answer)
+                replace_token(tmp_path / "token", "new")
+                with pytest.raises(aiohttp.ClientPayloadError):
+                    await asyncio.wait_for(answer.read(), 10)
 
     asyncio.run(main())
 

@@ -4,7 +4,8 @@ import asyncio
 
 import pytest
 
-from opkit._endpoints.status.authentication import Authenticator
+from opkit._endpoints.status.authentication import Authenticator, TokenFile
+from tests.support.tokens import accept_secret
 
 
 def headers_of(host="localhost:8080", token=None, cookie=None):
@@ -45,19 +46,20 @@ def test_host_header_must_be_loopback_or_allowed(host, status):
 
 def test_host_can_be_checked_without_a_token():
     """A browser must load the page before the user can enter a token."""
-    guard = Authenticator(token="secret")
+    guard = Authenticator(check_token=accept_secret)
     assert guard.check_host(headers_of()) is None
     assert guard.check_host(headers_of("evil.example"))[0] == 421
 
 
-def test_configured_token_is_required_as_a_bearer_token():
-    guard = Authenticator(token="secret")
+def test_configured_token_is_required_as_a_bearer_token(tmp_path):
+    (tmp_path / "token").write_text("secret")
+    guard = Authenticator(check_token=TokenFile(str(tmp_path / "token")))
     assert [check_request(guard, token=one) for one in (None, "wrong", "secret ", "sécret")] == [401, 401, None, 401]
 
 
 @pytest.mark.rule("16.5")
 def test_client_is_rate_limited_after_ten_wrong_tokens_a_minute():
-    guard = Authenticator(token="secret")
+    guard = Authenticator(check_token=accept_secret)
     assert [check_request(guard, token="wrong", now=float(now)) for now in range(11)] == [401] * 10 + [429]
     assert check_request(guard, token="secret", now=30.0) == 429
     assert check_request(guard, token="secret", now=30.0, caller="10.0.0.2") is None
@@ -87,7 +89,7 @@ def test_concurrent_wrong_tokens_are_rate_limited_before_review():
 )
 def test_ipv6_clients_are_rate_limited_by_network(caller, status):
     """A single host can use any address in its /64."""
-    guard = Authenticator(token="secret")
+    guard = Authenticator(check_token=accept_secret)
     for number in range(5):
         check_request(guard, token="wrong", caller=f"2001:db8::{number}")
         check_request(guard, token="wrong", caller=f"2001:db8::{number}:1")
@@ -97,7 +99,7 @@ def test_ipv6_clients_are_rate_limited_by_network(caller, status):
 
 
 def test_number_of_tracked_clients_is_bounded():
-    guard = Authenticator(token="secret")
+    guard = Authenticator(check_token=accept_secret)
 
     async def main():
         for number in range(3000):
@@ -109,7 +111,7 @@ def test_number_of_tracked_clients_is_bounded():
 
 @pytest.mark.rule("16.5")
 def test_session_cookie_hides_the_token_and_expires_after_12_hours():
-    guard = Authenticator(token="secret")
+    guard = Authenticator(check_token=accept_secret)
     cookie, *attributes = guard.cookie(headers_of(token="secret"), 0.0).split("; ")
     assert set(attributes) == {"Max-Age=43200", "Path=/", "HttpOnly", "SameSite=Strict"}
     assert "secret" not in cookie and len(cookie.partition("=")[2]) >= 32
@@ -118,12 +120,12 @@ def test_session_cookie_hides_the_token_and_expires_after_12_hours():
 
 
 def test_cookie_is_secure_with_tls():
-    assert "; Secure" in Authenticator(token="secret", has_tls=True).cookie(headers_of(token="secret"), 0.0)
+    assert "; Secure" in Authenticator(check_token=accept_secret, has_tls=True).cookie(headers_of(token="secret"), 0.0)
 
 
 def test_cookie_name_differs_by_port():
     """Browsers send a host's cookies to all of its ports."""
-    guard = Authenticator(["shop.example"], "secret")
+    guard = Authenticator(["shop.example"], check_token=accept_secret)
     names = [
         signed_in(guard, host=host).partition("=")[0]
         for host in ("localhost:1", "localhost:2", "[::1]:3", "shop.example")
@@ -137,12 +139,12 @@ def test_cookie_name_differs_by_port():
 @pytest.mark.parametrize("host", ["localhost:8;x", "localhost:8=9", "localhost:8\u0661"])
 def test_invalid_port_is_omitted_from_the_cookie_name(host):
     """The Host check covers the name but not the port."""
-    assert signed_in(Authenticator(token="secret"), host=host).startswith("opkit-session=")
+    assert signed_in(Authenticator(check_token=accept_secret), host=host).startswith("opkit-session=")
 
 
 def test_rate_limit_ignores_stale_cookies_and_spares_valid_sessions():
     """An open tab keeps sending its stale cookie."""
-    guard = Authenticator(token="secret")
+    guard = Authenticator(check_token=accept_secret)
     cookie = signed_in(guard)
     assert {check_request(guard, cookie="opkit-session-8080=old") for _ in range(20)} == {401}
     assert check_request(guard, token="secret") is None
@@ -151,7 +153,7 @@ def test_rate_limit_ignores_stale_cookies_and_spares_valid_sessions():
 
 
 def test_oldest_session_is_evicted_at_the_limit():
-    guard = Authenticator(token="secret")
+    guard = Authenticator(check_token=accept_secret)
     cookies = [signed_in(guard) for _ in range(1001)]
     assert [check_request(guard, cookie=cookies[number]) for number in (0, 1, 1000)] == [401, None, None]
 
@@ -172,5 +174,5 @@ def test_session_ends_when_its_token_is_revoked():
 
 def test_no_cookie_is_issued_without_a_bearer_token():
     assert Authenticator().cookie(headers_of(), 0.0) is None
-    guard = Authenticator(token="secret")
+    guard = Authenticator(check_token=accept_secret)
     assert guard.cookie(headers_of(cookie=signed_in(guard)), 0.0) is None
