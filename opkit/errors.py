@@ -650,13 +650,13 @@ def joined_lines(text: str) -> str:
     return " ".join(filter(None, map(str.strip, text.splitlines())))
 
 
-def describe(error: BaseException) -> str:
-    """Return an error's type and first line, redacted and truncated if needed."""
+def describe(error: BaseException, mark: str = "") -> str:
+    """Return an error's type and first line, redacted and truncated if needed. `mark` stands for any further lines."""
     if isinstance(error, BaseExceptionGroup):
-        return describe_group(error, describe)
+        return describe_group(error, lambda member: describe(member, mark))
     kind = type(error).__name__
     try:
-        text = summary_line(str(error), error)
+        text = summary_line(str(error), error, mark)
     except Exception as failure:  # a user-defined `__str__` must not crash the runtime
         return f"{kind} (str() raised {type(failure).__name__})"
     return shortened(f"{kind}: {text}") if text else kind

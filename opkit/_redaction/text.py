@@ -9,6 +9,9 @@ from collections.abc import Iterator
 from opkit._redaction.inputs import repeated_inputs
 from opkit._redaction.values import REDACTED, without_values
 
+MORE_LINES = " … (more lines in the log)"
+"""The end of a description that has only the first of an error's lines. The log must have the others."""
+
 # pydantic shortens the value, but it can span lines. A truncated message has no `input_type`.
 _INPUT_VALUE = re.compile(r"(\[type=[^\n,]{1,100}, input_value=)(?:(?s:.{0,400}?)(?=, input_type=[\w.]+\])|.*)")
 # The models of older Kubernetes clients.
@@ -52,8 +55,10 @@ def redact(text: str, *errors: BaseException | None) -> str:
     return text if redacted == text else _FREE_MESSAGE.sub(rf"\1{REDACTED}", redacted)
 
 
-def summary_line(text: str, error: BaseException) -> str:
-    return next(iter(redact(text, error).strip().splitlines()), "")
+def summary_line(text: str, error: BaseException, mark: str = "") -> str:
+    """Return the first line of an error's text, redacted. If there are more lines, it ends with `mark`."""
+    first, *rest = redact(text, error).strip().splitlines() or [""]
+    return first + mark if rest else first
 
 
 def _without_input_items(text: str) -> str:

@@ -152,6 +152,8 @@ class Report:
     """Whether the handler failed, and its patch or the error condition met a conflict or an unavailable server."""
     throttled_for: float = 0.0
     """The seconds until a throttled handler may be called."""
+    finalizer: str = ""
+    """The name of the finalizer at which the reconcile ended, if any."""
     _public_why: str = ""
 
     @property

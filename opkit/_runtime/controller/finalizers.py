@@ -76,6 +76,7 @@ async def finalize(
     report = skipped("being deleted, and has none of our finalizers")
     received, pending = raw, c.finalizers.pending(raw)
     if pending and (waiting := await _wait_if_in_use(c, raw)) is not None:
+        waiting.finalizer = pending[0].name
         return waiting
     for finalizer in pending:
         if only is not None and finalizer.name not in only:
@@ -86,7 +87,7 @@ async def finalize(
                 c.selector.filters.requires(finalizer, raw)
             except ConditionError as failure:
                 report = calls.failed_condition(c, failure, raw, request)
-                report.finalizing = True
+                report.finalizing, report.finalizer = True, finalizer.name
                 return report
         if c.store.metadata_only and has_only_metadata(raw):
             try:  # a cleanup must not take an uncached spec for an empty one
@@ -97,7 +98,7 @@ async def finalize(
                 return failed_request("reading the object", error, finalizing=True)
         previous = report
         report = await _finalize_one(c, finalizer, c.kind.unsent.applied_to(raw), request, is_settled)
-        report.finalizing = True
+        report.finalizing, report.finalizer = True, finalizer.name
         if report.outcome not in (Outcome.SUCCESS, Outcome.SKIPPED) or report.requeue_after is not None:
             return report
         if finalizer.is_builtin and previous.outcome is Outcome.SUCCESS:
@@ -108,7 +109,9 @@ async def finalize(
         try:
             left = await c.finalizers.detach(raw, finalizer.name, c.selector.field_manager)
         except ApiError as error:
-            return failed_request(f"removing the finalizer {finalizer.name}", error, finalizing=True)
+            report = failed_request(f"removing the finalizer {finalizer.name}", error, finalizing=True)
+            report.finalizer = finalizer.name
+            return report
         if left is None:
             break
         raw = left  # the next finalizer sees spec changes made during the deletion

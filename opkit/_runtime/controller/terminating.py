@@ -10,6 +10,7 @@ from opkit._core.reconcile.results import success
 from opkit._runtime.children.collector_wait import CollectorWait
 from opkit._runtime.controller import calls, current_state, finalizers, results
 from opkit._runtime.controller.controller import Controller
+from opkit._runtime.handlers.failures import with_all_lines
 from opkit._runtime.writer.writer import ObjectGone, Writer
 from opkit._workqueue.requests import Request
 from opkit.errors import ApiError
@@ -36,7 +37,7 @@ async def run(c: Controller, raw: Raw, request: Request) -> Report:
     if is_done and (not handled.is_skipped or handled.requeue_after is not None):
         return handled
     if handled.outcome is Outcome.FAILURE:
-        results.warn(handled, "%s failed: %s", handled.handler, handled.why)
+        results.warn(handled, "%s failed: %s", handled.handler, with_all_lines(handled.why, handled.error))
     delays = [report.requeue_after for report in (handled, finalized) if report.requeue_after is not None]
     if delays and finalized.outcome in (Outcome.SUCCESS, Outcome.SKIPPED):
         finalized.result = success(min(delays))

@@ -6,7 +6,7 @@ import re
 
 from opkit._core.api.body import Raw, metadata
 from opkit._core.api.secret_errors import redact_error
-from opkit._redaction.text import summary_line
+from opkit._redaction.text import MORE_LINES, redact, summary_line
 from opkit.errors import (
     ApiError,
     Throttled,
@@ -22,11 +22,11 @@ from opkit.errors import (
 _ABOUT_ANOTHER_KIND = re.compile(r'(?!Secret )[A-Z][\w.-]* "[^"]*" is invalid')
 
 
-def describe_failure(error: BaseException, handled: Raw | None) -> str:
+def describe_failure(error: BaseException, handled: Raw | None, mark: str = MORE_LINES) -> str:
     """Return the cause of a failure for the object `handled`, and name an API error's object in another namespace."""
     if isinstance(error, BaseExceptionGroup):
-        return describe_group(error, lambda member: describe_failure(member, handled))
-    text = _first_line(error)
+        return describe_group(error, lambda member: describe_failure(member, handled, mark))
+    text = _first_line(error, mark)
     if isinstance(error, ApiError) and error._target is not None:
         kind, namespace, name = error._target
         reference = f"{namespace}/{name or ''}"
@@ -37,11 +37,26 @@ def describe_failure(error: BaseException, handled: Raw | None) -> str:
 
 def describe_failure_for_users(error: BaseException, handled: Raw | None) -> str:
     """Return the cause of a failure as `describe_failure` does, but only the type of an unexpected exception."""
-    return describe_for_users(error, lambda member: describe_failure(member, handled))
+    return describe_for_users(error, lambda member: describe_failure(member, handled, mark=""))
 
 
-def _first_line(error: BaseException) -> str:
+def with_all_lines(why: str, error: BaseException | None) -> str:
+    """Return a failure's description for the log, with the lines of its error for which `MORE_LINES` stands."""
+    if error is None or MORE_LINES not in why:
+        return why
+    rest = [line for one in errors_in(error) for line in redact(_text(one), one).strip().splitlines()[1:]]
+    return f"{why.replace(MORE_LINES, '')}\n{shortened('\n'.join(rest))}"
+
+
+def _first_line(error: BaseException, mark: str) -> str:
     """Return an exception's type and first line, with the whole message of any API error in it."""
+    line = summary_line(_text(error), error, mark)
+    return shortened(f"{type(error).__name__}: {line}") if line else describe(error)
+
+
+def _text(error: BaseException) -> str:
+    """Return an exception's message, with any API error in it on one line."""
+    text = ""
     with contextlib.suppress(Exception):  # a user-defined `__str__` may raise, and a response may not be JSON
         text, cause = str(error), error.__cause__ or error.__context__
         if (found := _library_error(error)) is not None:
@@ -50,9 +65,7 @@ def _first_line(error: BaseException) -> str:
             text = text.replace(cause.message, joined_lines(cause.message))
         elif cause is not None and (found := _library_error(cause)) is not None:
             text = text.replace(str(cause).strip(), str(found))
-        if line := summary_line(text, error):
-            return shortened(f"{type(error).__name__}: {line}")
-    return describe(error)
+    return text
 
 
 def split_throttled(error: BaseException) -> tuple[list[Throttled], list[BaseException]]:

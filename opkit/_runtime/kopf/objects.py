@@ -14,6 +14,7 @@ from opkit._core.api.resource import Resource
 from opkit._core.counters import ControllerCounters
 from opkit._core.reconcile.report import Outcome, Report
 from opkit._core.timing.clock import Clock
+from opkit._redaction.text import MORE_LINES
 from opkit._registry.plan.parts import KopfHandler
 from opkit._runtime.kopf.calls import CHANGING
 from opkit.errors import describe, shortened
@@ -122,7 +123,8 @@ class KopfObjects:
                 yield from self._stored_failures(body, subhandlers if is_top else (), is_top=False)
             elif (message := record.get("message")) is not None:
                 run = Run(name, record.get("purpose") or "update", record.get("retries") or 1, None)
-                run.error = shortened(str(message).partition("\n")[0])
+                first, _, rest = str(message).strip().partition("\n")
+                run.error = shortened(first + MORE_LINES if rest else first)
                 if not record.get("failure"):
                     delayed = datetime.datetime.fromisoformat(record.get("delayed") or self._clock.wall().isoformat())
                     delay = delayed.replace(tzinfo=delayed.tzinfo or datetime.UTC) - self._clock.wall()
@@ -156,7 +158,7 @@ class KopfObjects:
         if isinstance(attempt.error, SubhandlersUnfinished):
             return  # each subhandler has its own record
         if attempt.error is not None:
-            run.error, run.change = describe(attempt.error), attempt.change
+            run.error, run.change = describe(attempt.error, MORE_LINES), attempt.change
             run.due = None if attempt.delay is None else self._clock.now() + attempt.delay
         elif run.cause == "index":
             return  # it runs for every event of objects that the operator only reads

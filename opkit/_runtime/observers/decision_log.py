@@ -156,7 +156,8 @@ class DecisionLog(Observer):
             return
         run = report.subject.run if report.subject is not None else 0
         outcome = (report.outcome, report.duration, report.why)
-        self._note(uid, "run", controller, report.handler, attempt, triggers, *outcome, run, report.finalizing)
+        finalizing = report.finalizer or report.finalizing  # one field for both, because every object keeps many runs
+        self._note(uid, "run", controller, report.handler, attempt, triggers, *outcome, run, finalizing)
 
     def on_next(self, uid: str, controller: str, due_in: float, triggers: frozenset[Trigger], attempt: int) -> None:
         self._note(uid, "next", controller, due_in, triggers, attempt)
@@ -279,6 +280,8 @@ def _render(decision: Decision) -> dict[str, Any]:
         record["children"] = [dict(zip(("kind", "namespace", "name"), one, strict=True)) for one in details[1]]
     elif kind == "run":
         record["run"] = run_id(record["run"]) if record["run"] else None
+        if isinstance(record["finalizing"], str):
+            record |= {"finalizing": True, "finalizer": record["finalizing"]}
     return record
 
 

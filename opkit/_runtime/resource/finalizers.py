@@ -84,7 +84,7 @@ class Finalizers:
         self.declared = tuple(declared)
         self._names = frozenset(finalizer.name for finalizer in declared)
         # An operator that declares kopf's name for a finalizer of its own has taken it over.
-        self._kopf_finalizer = None if kopf_finalizer in self._names else kopf_finalizer
+        self.kopf_finalizer = None if kopf_finalizer in self._names else kopf_finalizer
         self._applies = applies
         self._resource = resource
         self._writer = writer
@@ -98,7 +98,7 @@ class Finalizers:
 
     def inherited(self, raw: Raw) -> list[Finalizer]:
         """Return the finalizers that a terminating object never got, and for which kopf's finalizer stands in."""
-        if not self._is_held_by_kopf(raw):
+        if not self.is_held_by_kopf(raw):
             return []
         record = recorded_cleanups(raw)
         return [
@@ -121,7 +121,7 @@ class Finalizers:
 
     def record(self, raw: Raw, name: str) -> dict[str, bool] | None:
         """Return an object's cleanup record after a finalizer has succeeded, or `None` if it needs no new record."""
-        if name not in self._names or not self._is_held_by_kopf(raw):
+        if name not in self._names or not self.is_held_by_kopf(raw):
             return None
         before = recorded_cleanups(raw)
         if before.get(name) or (name not in finalizers(raw) and self._cleanups.is_removed(raw, name)):
@@ -130,8 +130,8 @@ class Finalizers:
         kept = {key: done for key, done in before.items() if done or key not in self._names}
         return {finalizer.name: False for finalizer in self.pending(raw)} | kept | {name: True}
 
-    def _is_held_by_kopf(self, raw: Raw) -> bool:
-        return is_deleting(raw) and self._kopf_finalizer in finalizers(raw)
+    def is_held_by_kopf(self, raw: Raw) -> bool:
+        return is_deleting(raw) and self.kopf_finalizer in finalizers(raw)
 
     def missing(self, raw: Raw, wants: Callable[[Finalizer, Raw], bool]) -> list[str]:
         """Return the names of the finalizers that apply to an object but are not attached yet."""

@@ -2,6 +2,18 @@
 
 import collections
 import dataclasses
+from typing import NamedTuple
+
+from opkit._core.reconcile.report import Outcome
+
+
+class FinalizerRun(NamedTuple):
+    """Describe how a run ended at a finalizer."""
+
+    name: str
+    outcome: Outcome
+    why: str
+    is_requeued: bool
 
 
 @dataclasses.dataclass(eq=False, slots=True)
@@ -18,6 +30,7 @@ class ObjectState:
     """The hashes of the False condition that the failing handler set itself, and of that failure."""
     outdated_runs: int = 0
     """The number of consecutive runs that have left the observed generation behind."""
+    last_finalizer: FinalizerRun | None = None
 
 
 ObjectStates = collections.defaultdict[str, ObjectState]
