@@ -30,6 +30,8 @@ _PATHS = (
     "objects?limit=1000",
     "objects?state=scheduled&limit=1000",
     "objects?q=no-such",
+    "objects?limit=100&total=1",
+    "objects?q=w1&limit=100&total=1",
     "objects?state=terminating",
     "objects/widgets/-/no-such",
 )

@@ -1,4 +1,4 @@
-"""Implement `opkit explain`, which shows why an object was or was not reconciled."""
+"""Implement `opkit explain`, which shows why an object is waiting, or was or was not reconciled."""
 
 import contextlib
 import datetime
@@ -12,7 +12,7 @@ from opkit._cli.connection_options import one_namespace
 from opkit._cli.output import echo_lines, output_option
 from opkit._cli.status_client import StatusClient, status_client_options
 from opkit._endpoints.status.decisions import describe_decisions
-from opkit._endpoints.status.formatting import describe_triggers, duration, format_time, one_line
+from opkit._endpoints.status.formatting import describe_not_ready, describe_triggers, duration, format_time, one_line
 
 
 @click.command()
@@ -29,7 +29,7 @@ from opkit._endpoints.status.formatting import describe_triggers, duration, form
 @status_client_options
 def explain(client: StatusClient, resource: str, name: str, namespace: str | None, follow: bool, output: str) -> None:
     """
-    Show why an object was or was not reconciled: its recent events, reconciles and writes, oldest first.
+    Show why an object is waiting, and its recent events, reconciles and writes, oldest first.
 
     RESOURCE is a plural, singular, kind or short name. Without --url, the operator running on this machine is queried.
     The exit status is 1 if the operator is unreachable, and 3 if it does not know the object.
@@ -64,6 +64,9 @@ def _text_lines(found: dict[str, Any]) -> Iterator[str]:
     yield f"{found['resource']} {where}" + (
         " was deleted" if found["gone"] else f" ({'; '.join(about)})" if about else ""
     )
+    if condition := found.get("not_ready"):
+        yield f"Not ready: {describe_not_ready(condition)}"
+    yield from dict.fromkeys(one_line(one["deletion"]) for one in found["controllers"] if one.get("deletion"))
     yield from _decision_lines(found["decisions"])
     if not found["decisions"]:
         yield "No events have been recorded for this object."
@@ -109,12 +112,14 @@ def _controller_state(one: dict[str, Any], found: dict[str, Any]) -> str:
             now = f"{one['controller']} is {doing} this object (attempt {one['attempt']})"
         case _ if one["paused"]:
             now = f"{one['controller']} has paused this object, because when= ({one_line(one['paused_by'])}) is false"
-        case "due":
-            how = " at low priority" if one["priority"] == "low" else ""
-            now = f"{one['controller']} has queued this object{how}, and is waiting for other reconciles to finish"
         case "scheduled" if one["throttled"]:
             when = duration(one["due_in"])
             now = f"{one['controller']} is throttled by an external service, and will {verb} this object in {when}"
+        case _ if one["throttled"]:
+            now = f"{one['controller']} is throttled by an external service"
+        case "due":
+            how = " at low priority" if one["priority"] == "low" else ""
+            now = f"{one['controller']} has queued this object{how}, and is waiting for other reconciles to finish"
         case "scheduled":
             why = describe_triggers(one["triggers"])
             now = f"{one['controller']} will {verb} this object in {duration(one['due_in'])}, because {why}"

@@ -9,7 +9,7 @@ import click
 
 from opkit._cli.output import echo, output_option
 from opkit._cli.status_client import StatusClient, status_client_options
-from opkit._endpoints.status.formatting import describe_triggers, duration, one_line, table
+from opkit._endpoints.status.formatting import describe_not_ready, describe_triggers, duration, one_line, table
 
 # The maximum rows per list; `opkit status -o json` returns more.
 _SHOWN = 10
@@ -23,7 +23,7 @@ _LATE = 0.5
 @status_client_options
 def status(client: StatusClient, output: str) -> None:
     """
-    Show a running operator's controllers, active reconciles and failing objects.
+    Show a running operator's controllers and active reconciles, and the objects that fail or wait.
 
     Without --url, the operator running on this machine is queried. The exit status is 1 if it is unreachable.
 
@@ -32,6 +32,9 @@ def status(client: StatusClient, output: str) -> None:
     found = client.get("overview")
     for state in ("running", "failing"):
         found[state] = client.get("objects", state=state)["objects"]
+    for part, state in (("not_ready", "not-ready"), ("terminating", "terminating")):
+        has_any = found.get("totals", {}).get(part)
+        found[part] = client.get("objects", state=state)["objects"] if has_any else []
     echo(json.dumps(found, indent=2) if output == "json" else "\n\n".join(status_sections(found)))
 
 
@@ -45,9 +48,13 @@ def status_sections(found: dict[str, Any]) -> Iterator[str]:
     if found["running"]:
         now = datetime.datetime.fromisoformat(found["operator"]["time"])
         rows = [_run(one, now) for one in sorted(found["running"], key=lambda one: str(one["since"]))]
-        yield _listed("Running, longest first:", [_RUNNING, *rows])
+        yield _listed("Running, longest first:", [_RUNNING, *rows], _sum(found, "running"))
+    if not_ready := _each_object_once(found.get("not_ready", ())):
+        yield _listed("Not ready:", [_NOT_READY, *map(_not_ready, not_ready)], found["totals"]["not_ready"])
     if found["failing"]:
-        yield _listed("Failing:", [_FAILING, *map(_failure, found["failing"])])
+        yield _listed("Failing:", [_FAILING, *map(_failure, found["failing"])], _sum(found, "failing"))
+    if terminating := _each_object_once(found.get("terminating", ())):
+        yield _listed("Being deleted:", [_DELETED, *map(_deleted, terminating)], found["totals"]["terminating"])
     if loops := found["loops"]:
         yield "\n".join(_loops(loops))
     if throttled := [row for row in found["controllers"] if row["throttled"]]:
@@ -83,11 +90,13 @@ def _headline(operator: dict[str, Any]) -> Iterator[str]:
     yield from (f"Process {one['process']} {one['silence']}." for one in several if one["silence"])
     shards = operator.get("leadership") or {}
     if shards.get("divided") not in (None, shards.get("slots")):
-        yield f"It has {shards['slots']} of {shards['divided']} shards, and shows only their runs and failures."
+        yield f"It has {shards['slots']} of {shards['divided']} shards, and lists only their objects."
     if operator["is_worker"]:
         yield "It is a worker, and shows only its own runs. A watcher lists the failing objects."
     if hosted := operator["kopf_handlers"]:
         yield f"It hosts {hosted} kopf handler{'' if hosted == 1 else 's'}."
+    if operator.get("is_outdated"):
+        yield "The changed code has failed to start, so the previous version is running; see the log."
     if operator["lag"] >= _LATE:
         yield f"The event loop lags by {duration(operator['lag'])}; see the log for the code that blocks it."
 
@@ -120,9 +129,18 @@ def _seconds(value: float | None) -> str:
     return "-" if value is None else duration(value)
 
 
-def _listed(title: str, rows: Sequence[Sequence[str]]) -> str:
-    more = len(rows) - 1 - _SHOWN
+def _listed(title: str, rows: Sequence[Sequence[str]], total: int) -> str:
+    """Format the first rows of a table. `total` also counts those beyond the status API's first page."""
+    more = max(len(rows) - 1, total) - _SHOWN
     return f"{title}\n{table(rows[: _SHOWN + 1])}" + (f"\nand {more} more" if more > 0 else "")
+
+
+def _sum(found: dict[str, Any], column: str) -> int:
+    return sum(one[column] for one in found["controllers"])
+
+
+def _each_object_once(rows: Sequence[dict[str, Any]]) -> list[dict[str, Any]]:
+    return list({one["uid"]: one for one in rows}.values())
 
 
 _TASKS = ("TASK", "STATE", "FAILURES", "LAST ERROR")
@@ -138,6 +156,20 @@ def _run(one: dict[str, Any], now: datetime.datetime) -> Sequence[str]:
         str(one["attempt"]),
         describe_triggers(one["triggers"]),
     )
+
+
+_NOT_READY = ("RESOURCE", "OBJECT", "REASON")
+
+
+def _not_ready(one: dict[str, Any]) -> Sequence[str]:
+    return one["resource"], _name(one), describe_not_ready(one["not_ready"])
+
+
+_DELETED = ("RESOURCE", "OBJECT", "REASON")
+
+
+def _deleted(one: dict[str, Any]) -> Sequence[str]:
+    return one["resource"], _name(one), one_line(one["deletion"] or "")
 
 
 _FAILING = ("CONTROLLER", "OBJECT", "ATTEMPTS", "NEXT", "MESSAGE")

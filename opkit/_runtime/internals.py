@@ -30,6 +30,8 @@ class Internals(Switches):
         """The host of the operator's admission and conversion webhooks, if it has any."""
         self.installation = os.environ.get("OPKIT_INSTALLATION") or None
         """The name from a generated Deployment, which tells operators named `opkit` apart."""
+        self.is_outdated = False
+        """Whether `opkit dev` has failed to start a newer version of the code."""
 
     @property
     def queue_client(self) -> QueueClient | None:

@@ -27,5 +27,7 @@ class BareController(Controller):
         self.objects = collections.defaultdict(ObjectState)
         self.last_runs = {}
         self.failing = {}
+        self.not_ready = {}
+        self.terminating = {}
         self.conflicts = {}
         self.throttle = None

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any, Protocol
 
 from opkit._cli.child_process import ChildProcess
-from opkit._cli.reload.worker import VARIABLE
+from opkit._cli.reload.worker import OUTDATED, VARIABLE
 from opkit._core.api.body import Raw
 from opkit._registry.plan.printing import short_path
 from opkit.errors import OpkitError
@@ -142,6 +142,11 @@ class OperatorProcess:
                     return found
         return None
 
+    def mark_outdated(self) -> None:
+        """Have the process report in its status that a newer version has failed to start."""
+        with contextlib.suppress(ConnectionError, BlockingIOError):  # it has exited, or has many such messages
+            self.process.link.send(OUTDATED)
+
     async def wait(self) -> int:
         """Wait for the process to exit, and return its shell-style exit status."""
         status = await self.process.wait()
@@ -226,12 +231,11 @@ class Reloader:
         self._next = None
         if status == _USAGE_ERROR and not self._files:
             return None
-        if changed is None:
-            self._log(
-                "The previous version of the operator keeps running."
-                if self._current is not None
-                else "Waiting for a file change."
-            )
+        if changed is None and self._current is not None:
+            self._current.mark_outdated()
+            self._log("The previous version of the operator keeps running.")
+        elif changed is None:
+            self._log("Waiting for a file change.")
         return FileWatcher(self._candidate_files, version.since)
 
     async def _can_install(self, report: dict[str, Any]) -> bool:

@@ -22,6 +22,9 @@ lazy from opkit._registry.plan.simulated_webhooks import registration
 VARIABLE = "OPKIT_SUCCESSOR"
 """The environment variable with the file descriptors of the socket to `opkit dev`, and then of the web UI's."""
 
+OUTDATED = b"?"
+"""The message from `opkit dev` that a newer version of the code has failed to start."""
+
 
 class DevChild:
     """Communicate with the `opkit dev` process that started this operator process."""
@@ -47,12 +50,13 @@ class DevChild:
         }
         wait_for_start_message(self._link, json.dumps(message).encode() + b"\n")
         # Use a thread, because the event loop may be blocked when the parent exits.
-        threading.Thread(target=self._stop_with_parent, args=(operator,), name="opkit-link", daemon=True).start()
+        threading.Thread(target=self._follow_parent, args=(operator,), name="opkit-link", daemon=True).start()
 
-    def _stop_with_parent(self, operator: Operator) -> None:
-        """Block until the parent `opkit dev` process closes its socket, and then stop this process."""
+    def _follow_parent(self, operator: Operator) -> None:
+        """Receive the messages of `opkit dev` until it closes its socket, and then stop this process."""
         with contextlib.suppress(OSError):
-            self._link.recv(1)
+            while self._link.recv(len(OUTDATED)) == OUTDATED:
+                operator._internals.is_outdated = True
         stop_orphan(operator)
 
 

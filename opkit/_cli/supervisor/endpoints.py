@@ -21,7 +21,8 @@ from opkit._endpoints.server.routes import RouteGroup
 from opkit._endpoints.status import token_review
 from opkit._endpoints.status.authentication import INVALID_TOKEN, Authenticator, Rejection, TokenCheck
 from opkit._endpoints.status.explain import UnknownObject
-from opkit._endpoints.status.objects import NUMBER, Query
+from opkit._endpoints.status.pages import Page, joined
+from opkit._endpoints.status.query import Query
 from opkit._endpoints.trigger_server import BUSY, TriggerResult
 
 
@@ -64,9 +65,9 @@ class MergedRoutes:
 
         return RouteGroup("metrics", (aiohttp.web.get("/metrics", serve),))
 
-    def triggers(self, token: str) -> RouteGroup:
+    def triggers(self, check_token: TokenCheck) -> RouteGroup:
         """Return the HTTP routes that trigger a reconcile in the child process that the object is assigned to."""
-        return trigger_server.route_group_for(self._trigger, token)
+        return trigger_server.route_group_for(self._trigger, check_token)
 
     async def _trigger(self, resource: str, namespace: str | None, name: str) -> TriggerResult:
         responses = await _request_all(self._children, _path("/reconcile", resource, namespace, name), "POST")
@@ -110,21 +111,7 @@ class MergedStatus:
 
     async def objects(self, query: Query) -> dict[str, Any]:
         """Return one page of the status API's object list, going through the child processes in order."""
-        rows: list[dict[str, Any]] = []
-        begin, _, after = query.after.partition(" ")
-        for child in self._children:
-            if NUMBER.fullmatch(begin) and child.number < int(begin):
-                continue
-            if len(rows) == query.limit:
-                return {"objects": rows, "next": f"{child.number} "}
-            wanted = dataclasses.replace(query, limit=query.limit - len(rows), after=after, is_ours=True)
-            found, _ = await _json_responses([child], f"/api/v1/objects?{wanted.as_text()}")
-            for page in found.values():
-                rows += page["objects"]
-                if page["next"] is not None:
-                    return {"objects": rows, "next": f"{child.number} {page['next']}"}
-            after = ""
-        return {"objects": rows, "next": None}
+        return await joined([functools.partial(_objects_of, child) for child in self._children], query)
 
     async def failures(self) -> dict[str, Any]:
         found, _ = await _json_responses(self._children, "/api/v1/failures")
@@ -149,6 +136,14 @@ class MergedStatus:
     async def plan(self) -> dict[str, Any]:
         found, _ = await _json_responses(self._children, "/api/v1/plan")
         return next(iter(found.values()), {})
+
+
+async def _objects_of(child: Child, query: Query) -> Page:
+    """Return a page of the objects that are assigned to a child process. It is empty if the child does not respond."""
+    path = f"/api/v1/objects?{dataclasses.replace(query, is_ours=True).as_text()}"
+    found: dict[int, Page]
+    found, _ = await _json_responses([child], path)
+    return found.get(child.number, {"objects": [], "next": None, "total": 0, "namespaces": []})
 
 
 def _path(begin: str, *parts: str | None) -> str:

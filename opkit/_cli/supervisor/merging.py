@@ -75,10 +75,12 @@ def readiness(found: Responses, silent: MissingResponses) -> dict[str, Any]:
 
 def overview(found: Responses, silent: MissingResponses, pid: int) -> dict[str, Any]:
     """Merge one or more `/api/v1/overview` responses, and add a row for each process."""
+    first = next(iter(found.values()))
     operators = {number: one["operator"] for number, one in found.items()}
     return {
         "operator": _operator(operators, silent, pid),
         "controllers": _merge_rows(found, "controllers", _CONTROLLER, "controller"),
+        "totals": {name: sum(one["totals"][name] for one in found.values()) for name in first["totals"]},
         "streams": _merge_rows(found, "streams", _STREAM, "stream"),
         "polls": _polls(found.values()),
         "undeclared_finalizers": _merge_rows(found, "undeclared_finalizers", _FINALIZER, "resource", "finalizer"),
@@ -131,7 +133,7 @@ def _sum_series(values: Iterable[Sequence[int]]) -> list[int]:
 _CONTROLLER: Mapping[str, _Rule] = {
     "served": any, "objects": max, "running": sum, "limit": sum, "due": sum, "scheduled": sum, "failing": sum,
     "runs_per_minute": sum, "failures_per_minute": sum, "p50": _max_or_none, "p99": _max_or_none,
-    "history": _sum_series, "throttled": sum, "throttled_for": max,
+    "history": _sum_series, "not_ready": sum, "throttled": sum, "throttled_for": max,
 }  # fmt: skip
 _STREAM: Mapping[str, _Rule] = {
     "listed": all,
@@ -161,6 +163,7 @@ def failures(found: Iterable[dict[str, Any]]) -> dict[str, Any]:
     for one in (group for response in found for group in response["failures"]):
         before = groups.setdefault((one["controller"], one["id"]), {**one, "count": 0, "objects": []})
         before["count"] += one["count"]
+        before["varies"] |= one["varies"] or one["message"] != before["message"]
         before["objects"] = (before["objects"] + one["objects"])[:MAX_EXAMPLES]
     return {"failures": sorted(groups.values(), key=lambda group: -group["count"])[:MAX_GROUPS]}
 

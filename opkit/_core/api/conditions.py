@@ -172,6 +172,17 @@ def stored(body: Mapping[str, Any]) -> list[dict[str, Any]] | None:
     return None
 
 
+def false_ready(body: Mapping[str, Any]) -> dict[str, Any] | None:
+    """Return an object's `Ready` condition if it is False."""
+    # This runs for every change, so it does not check all conditions as `stored` does.
+    status = body.get("status")
+    found = status.get("conditions") if isinstance(status, dict) else None
+    for one in found if isinstance(found, list) else ():
+        if isinstance(one, dict) and one.get("type") == "Ready":
+            return one if one.get("status") == "False" else None
+    return None
+
+
 def _updated(one: Mapping[str, Any], wanted: Condition) -> dict[str, Any]:
     """Return a stored condition updated to `wanted`. An absent field equals an empty one."""
     result = {**one}

@@ -530,7 +530,7 @@ class UISettings(Group):
     """
 
     messages: bool = True
-    """Show error messages as they appear in the log. They may contain data that handlers have read."""
+    """Show the messages of errors and of a False `Ready` condition. They may contain data that handlers have read."""
 
     def shown(self, message: str) -> str:
         """Return an error message for an HTTP response, truncated or hidden."""

@@ -141,7 +141,8 @@ def _with_subjects(decisions: Iterable[Decision]) -> Iterator[Decision]:
             if is_gone and entry["trigger"] == ["MODIFIED"]:
                 entry = {**entry, "trigger": ["DELETED"]}
             subject = "finalizer" if entry.get("finalizing") else "delete handler" if is_gone else "reconcile"
-            entry = {"subject": subject, **entry}  # a kopf handler has its own
+            named = f"{subject} {one_line(entry['finalizer'])}" if "finalizer" in entry else subject
+            entry = {"subject": named, **entry}  # a kopf handler has its own
             subjects[entry["controller"]] = subject
         elif entry["what"] == "next":
             subject = subjects.get(entry["controller"], "reconcile")

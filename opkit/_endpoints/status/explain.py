@@ -9,15 +9,14 @@ from opkit._core.api.body import Raw, finalizers, identity, metadata, reference
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.config.settings import Role
 from opkit._endpoints.status.controllers import snapshots_of
+from opkit._endpoints.status.formatting import join_truncated
 from opkit._endpoints.status.hosted import HostedSnapshot
-from opkit._endpoints.status.objects import row
+from opkit._endpoints.status.rows import row
+from opkit._endpoints.status.waiting import not_ready
 from opkit._runtime.resource.undeclared_finalizers import describe
 lazy from opkit._runtime.kopf.objects import KopfObject
 lazy from opkit._runtime.manager.served_resource import ServedResource
 lazy from opkit._runtime.operator import Operator
-
-# The maximum number of namespaces or resources named in a message.
-_MAX_NAMES = 10
 
 # The number of names compared before yielding to the event loop.
 _SLICE = 5000
@@ -76,7 +75,7 @@ async def _find_hosted(
     found = [one for one in found if namespace in (None, metadata(one.body).get("namespace") or namespace)]
     if len(found) > 1:
         names = sorted(f"{one.resource.kind_name} {reference(one.body)}" for one in found)
-        raise UnknownObject(f"several objects are named {name}; choose one of {_join_truncated(names)}")
+        raise UnknownObject(f"several objects are named {name}; choose one of {join_truncated(names)}")
     return found[0] if found else None
 
 
@@ -90,6 +89,7 @@ def _with_hosted(own: dict[str, Any] | None, snapshot: HostedSnapshot, hosted: K
         "elsewhere": None,
         "shared_queue": False,
         **_public_metadata(hosted.body),
+        "not_ready": None,
         "undeclared_finalizers": [],
         "controllers": [],
         "decisions": [],
@@ -124,6 +124,7 @@ async def _explain_own(
         "elsewhere": _other_owner(operator, served, raw),
         "shared_queue": operator._internals.queue_client is not None,
         **_public_metadata(raw or {}),
+        "not_ready": not_ready(raw or {}),
         "undeclared_finalizers": [
             {"finalizer": name, "message": describe(name, raw or {}, served.resource)}
             for name in served.kind.undeclared_finalizers.of(raw or {}, served.resource)
@@ -173,7 +174,7 @@ async def _only_namespace(served: ServedResource, name: str) -> str | None:
     found = sorted(await _namespaces(served, name))
     if len(found) > 1:
         raise UnknownObject(
-            f"an object named {name} exists in several namespaces; choose one of {_join_truncated(found)}"
+            f"an object named {name} exists in several namespaces; choose one of {join_truncated(found)}"
         )
     return found[0] if found else "default"
 
@@ -201,7 +202,7 @@ def _why_not_watched(operator: Operator, resource: str) -> str:
     hosted = operator._internals.kopf.resources() if operator._internals.kopf is not None else []
     own = [served.resource for served in operator._internals.resources() if served.controllers]
     names = sorted({one.kind_name for one in (*own, *hosted)})
-    return f"the operator has no handler for {resource}; it handles {_join_truncated(names) or 'nothing'}"
+    return f"the operator has no handler for {resource}; it handles {join_truncated(names) or 'nothing'}"
 
 
 async def _why_unknown(operator: Operator, served: ServedResource, namespace: str | None, name: str) -> str:
@@ -221,13 +222,13 @@ def _reasons(operator: Operator, served: ServedResource, namespace: str | None, 
     if any(not stream.listed for stream in streams):
         yield "the cache is not synced yet"
     if elsewhere:
-        yield f"an object of that name exists in another namespace ({_join_truncated(elsewhere)})"
+        yield f"an object of that name exists in another namespace ({join_truncated(elsewhere)})"
     if not operator.settings.leader_election.cache_all_shards:
         yield "the object is assigned to another replica (see `opkit lease`)"
     watched = {stream.scope.namespace for stream in streams}
     if namespace is not None and None not in watched and namespace not in watched:
         yield (
-            f"the operator watches only these namespaces: {_join_truncated(sorted(map(str, watched)))}"
+            f"the operator watches only these namespaces: {join_truncated(sorted(map(str, watched)))}"
             if watched
             else MISSING
         )
@@ -236,8 +237,3 @@ def _reasons(operator: Operator, served: ServedResource, namespace: str | None, 
     if "" not in selectors:
         yield f"the object does not match the selector {' or '.join(sorted(map(str, selectors)))}"
     yield "the object does not exist, or was deleted long ago"
-
-
-def _join_truncated(names: list[str]) -> str:
-    more = f" and {len(names) - _MAX_NAMES} more" if len(names) > _MAX_NAMES else ""
-    return ", ".join(names[:_MAX_NAMES]) + more

@@ -8,7 +8,7 @@ import asyncio
 import itertools
 from typing import Any
 
-from opkit._endpoints.status.objects import Listing, Query, group_id, listings
+from opkit._endpoints.status.objects import Listing, group_id, listings
 lazy from opkit._runtime.operator import Operator
 
 MAX_EXAMPLES = 5
@@ -29,7 +29,8 @@ async def failures(operator: Operator) -> list[dict[str, Any]]:
     Return the failing objects grouped by error message, largest group first.
 
     A group's `id` can be passed to `/api/v1/objects?way=` to list its objects. Its `count` is a lower bound if the
-    controller has over 5,000 failing objects.
+    controller has over 5,000 failing objects. Its `message` is the first object's, and `varies` says whether another
+    object's differs.
     """
     found = [(listing, *group) for listing in listings(operator) for group in (await _groups(listing)).items()]
     found.sort(key=lambda group: -len(group[2]))
@@ -47,6 +48,13 @@ async def _groups(listing: Listing) -> dict[str, list[str]]:
 
 
 def _group(listing: Listing, id: str, uids: list[str]) -> dict[str, Any]:
-    rows = [row for uid in uids[:MAX_EXAMPLES] if (row := listing.row(uid, Query())) is not None]
+    rows = [row for uid in uids[:MAX_EXAMPLES] if (row := listing.row(uid, None)) is not None]
     message = listing.failing.get(uids[0], "")
-    return {"controller": listing.name, "id": id, "message": message, "count": len(uids), "objects": rows}
+    return {
+        "controller": listing.name,
+        "id": id,
+        "message": message,
+        "varies": any(listing.failing.get(uid, message) != message for uid in uids),
+        "count": len(uids),
+        "objects": rows,
+    }

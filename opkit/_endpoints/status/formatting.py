@@ -1,7 +1,7 @@
 """Format durations, local times, tables and the causes of reconciles for display."""
 
 import datetime
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 from opkit._core.safe_text import escape_line
 
@@ -22,6 +22,9 @@ _REASONS = {
 # The number of secondary objects that are named as the cause of one run.
 _SOURCES = 3
 
+# The maximum number of namespaces, resources or finalizers named in a message.
+_MAX_NAMES = 10
+
 
 def describe_triggers(triggers: Collection[str], sources: Sequence[str] = (), more: int = 0) -> str:
     """
@@ -41,6 +44,17 @@ def describe_triggers(triggers: Collection[str], sources: Sequence[str] = (), mo
 def join_names(names: Sequence[str]) -> str:
     """Join names as in "a, b and c"."""
     return " and ".join(filter(None, (", ".join(names[:-1]), names[-1]))) if names else "nothing"
+
+
+def join_truncated(names: Sequence[str]) -> str:
+    """Join names with commas, and only count those beyond the tenth."""
+    more = f" and {len(names) - _MAX_NAMES} more" if len(names) > _MAX_NAMES else ""
+    return ", ".join(names[:_MAX_NAMES]) + more
+
+
+def describe_not_ready(condition: Mapping[str, str]) -> str:
+    """Return the reason and the message of a `Ready` condition on one line. Either may be empty."""
+    return one_line(": ".join(filter(None, (condition["reason"], condition["message"])))) or "no reason is given"
 
 
 def table(rows: Sequence[Sequence[str]]) -> str:

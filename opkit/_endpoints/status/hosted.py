@@ -1,11 +1,13 @@
 """Describe the work of hosted kopf handlers in the terms of the status API, as the controller `kopf`."""
 
+from collections.abc import Iterator
 from typing import Any
 
-from opkit._core.api.body import identity, is_deleting, metadata
+from opkit._core.api.body import finalizers, identity, is_deleting, metadata
 from opkit._core.timing.clock import Clock, time_of
 from opkit._endpoints.status.controllers import ObjectState
 from opkit._endpoints.status.formatting import describe_triggers
+from opkit._endpoints.status.waiting import name_finalizers
 lazy from opkit._runtime.kopf.host import KopfHost
 lazy from opkit._runtime.kopf.objects import KopfObject, Run
 lazy from opkit._runtime.operator import Operator
@@ -53,6 +55,11 @@ class HostedSnapshot:
                 return [uid for uid, one in self.objects.items() if is_deleting(one.body)]
         return []
 
+    def names(self) -> Iterator[tuple[str, str | None, str]]:
+        """Yield each object's UID, namespace and name."""
+        for one in list(self.objects.values()):
+            yield identity(one.body), metadata(one.body).get("namespace"), metadata(one.body).get("name") or ""
+
     def row(self, one: KopfObject, state: ObjectState | None) -> dict[str, Any]:
         """Return an item of `/api/v1/objects`, about the handler that puts the object in the requested state."""
         first = one.calls() if state is ObjectState.RUNNING else one.retries() if state is ObjectState.SCHEDULED else []
@@ -87,6 +94,8 @@ class HostedSnapshot:
             "failing": failed is not None,
             "message": failed and failed.error,
             "terminating": is_deleting(one.body),
+            "deletion": _deletion(one),
+            "not_ready": None,  # the status of kopf's objects is not kept
             "paused": False,
             "paused_by": None,
             "throttled": False,
@@ -113,6 +122,18 @@ class HostedSnapshot:
             for run in one.finished.values()
             if run.started is not None and run.ended is not None
         ]
+
+
+def _deletion(one: KopfObject) -> str | None:
+    """Return a sentence that names what an object's deletion waits for, if anything."""
+    if not is_deleting(one.body):
+        return None
+    if failed := [run.handler for run in one.retries() if run.cause == "delete"]:
+        return f"The deletion waits for the kopf handler {failed[0]}, which has failed."
+    if running := [run.handler for run in one.calls() if run.cause == "delete"]:
+        return f"The deletion waits for the kopf handler {running[0]}."
+    names = finalizers(one.body)
+    return f"The deletion waits for the {name_finalizers(names)}." if names else None
 
 
 def _triggers(run: Run) -> list[str]:

@@ -6,89 +6,27 @@ when the page is full, and regularly yields to the event loop.
 """
 
 import asyncio
-import dataclasses
 import functools
 import hashlib
-import re
-import urllib.parse
-from collections.abc import AsyncIterator, Callable, Mapping
+import itertools
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from opkit._core.api.body import Raw, is_deleting, metadata, reference
-from opkit._core.timing.clock import Clock, time_of
+from opkit._core.api.body import Raw
+from opkit._core.api.conditions import false_ready
+from opkit._core.timing.clock import Clock
 from opkit._endpoints.status.controllers import ControllerSnapshot, ObjectState, snapshots
-from opkit._endpoints.status.formatting import describe_triggers
 from opkit._endpoints.status.hosted import HostedSnapshot
+from opkit._endpoints.status.query import MAX_PAGE_SIZE, Query
+from opkit._endpoints.status.rows import row
 from opkit._runtime.recorder.failure_events import normalize_message
-from opkit._workqueue.requests import Request
 lazy from opkit._runtime.operator import Operator
-
-MAX_PAGE_SIZE = 1000
-"""The maximum number of objects in one page of results."""
-
-NUMBER = re.compile(r"[0-9]{1,10}")
-"""A numeric query parameter. It has at most ten digits, because `int` raises an error for very long ones."""
 
 # The number of objects examined before yielding to the event loop.
 _SLICE = 500
 
 # The number of rows built before yielding; building costs more than examining.
 _ROWS = 50
-
-
-@dataclasses.dataclass(frozen=True, slots=True)
-class Query:
-    """Store the filter and paging parameters of a `GET /api/v1/objects` request."""
-
-    controller: str | None = None
-    state: ObjectState | None = None
-    text: str = ""
-    """Search words, separated by spaces. Each must occur in the object's `namespace/name`, ignoring case."""
-    limit: int = 200
-    after: str = ""
-    """The paging cursor: the `next` value from the response with the previous page."""
-    error_id: str = ""
-    """Selects the objects that fail with this error. It is a hash from `/api/v1/failures`."""
-    is_ours: bool = False
-    """Whether to list only the objects assigned to this replica."""
-
-    @classmethod
-    def parse(cls, given: Mapping[str, str]) -> Query:
-        """Parse query parameters. Raises `ValueError`."""
-        limit, state = given.get("limit", "200"), given.get("state") or None
-        if not (NUMBER.fullmatch(limit) and 0 < int(limit) <= MAX_PAGE_SIZE):
-            raise ValueError(f"the query parameter limit must be a number from 1 to {MAX_PAGE_SIZE}, not {limit!r}")
-        if state is not None and state not in list(ObjectState):
-            raise ValueError(f"the query parameter state must be one of {', '.join(ObjectState)}, not {state!r}")
-        if unknown := given.keys() - {"controller", "state", "q", "limit", "after", "way", "ours"}:
-            raise ValueError(f"unknown parameter {min(unknown)!r}")
-        return cls(
-            controller=given.get("controller") or None,
-            state=ObjectState(state) if state is not None else None,
-            text=given.get("q", ""),
-            limit=int(limit),
-            after=given.get("after", ""),
-            error_id=given.get("way", ""),
-            is_ours=bool(given.get("ours")),
-        )
-
-    def as_text(self) -> str:
-        given = {
-            "controller": self.controller,
-            "state": self.state,
-            "q": self.text,
-            "limit": self.limit,
-            "after": self.after,
-            "way": self.error_id,
-            "ours": "1" if self.is_ours else "",
-        }
-        return urllib.parse.urlencode({name: value for name, value in given.items() if value})
-
-    @property
-    def cursor(self) -> tuple[str, int, str]:
-        """Return the controller, list index and UID of the last object on the previous page."""
-        controller, *rest = self.after.rsplit(" ", 2)
-        return (controller, int(rest[0]), rest[1]) if len(rest) == 2 and NUMBER.fullmatch(rest[0]) else ("", -1, "")
 
 
 class Listing(NamedTuple):
@@ -99,49 +37,112 @@ class Listing(NamedTuple):
     """Return the UIDs of the objects that may be in a state."""
     failing: Mapping[str, str]
     """The error messages by UID."""
-    row: Callable[[str, Query], dict[str, Any] | None]
-    """Return an object's row, or `None` if it is gone or does not match the query."""
+    names: Callable[[], Iterable[tuple[str, str | None, str]]]
+    """Return the UID, the namespace and the name of each object."""
+    matches: Callable[[str, Query], bool]
+    """Return whether an object matches a query, apart from its name."""
+    row: Callable[[str, ObjectState | None], dict[str, Any] | None]
+    """Return an object's row for a list of the objects in a state, or `None` if it no longer belongs there."""
+
+
+type Candidates = Sequence[tuple[Listing, list[str]]]
+"""Each listing with the UIDs of those of its objects that may match a query."""
 
 
 def listings(operator: Operator) -> list[Listing]:
     """Return the listing of each controller, sorted by name."""
-    found = [
-        Listing(one.name, one.uids, one.controller.failing, functools.partial(_own_row, one, operator.clock))
-        for one in snapshots(operator)
-    ]
+    found = [_own_listing(one, operator.clock) for one in snapshots(operator)]
     if (hosted := HostedSnapshot.of(operator)) is not None:
-        found.append(Listing(hosted.name, hosted.uids, hosted.failing, functools.partial(_hosted_row, hosted)))
+        found.append(_hosted_listing(hosted))
     return sorted(found, key=lambda one: one.name)
 
 
-def _own_row(snapshot: ControllerSnapshot, clock: Clock, uid: str, query: Query) -> dict[str, Any] | None:
-    raw = snapshot.body(uid)
-    return row(snapshot, uid, raw, clock) if raw is not None and _matches(snapshot, query, uid, raw) else None
+def _own_listing(snapshot: ControllerSnapshot, clock: Clock) -> Listing:
+    def own_row(uid: str, state: ObjectState | None) -> dict[str, Any] | None:
+        # The cache has the response to the operator's own write before the watch reports it.
+        if (raw := snapshot.body(uid)) is None or (state is ObjectState.NOT_READY and false_ready(raw) is None):
+            return None
+        return row(snapshot, uid, raw, clock)
+
+    matches = functools.partial(_matches, snapshot)
+    return Listing(snapshot.name, snapshot.uids, snapshot.controller.failing, snapshot.names, matches, own_row)
 
 
-def _hosted_row(snapshot: HostedSnapshot, uid: str, query: Query) -> dict[str, Any] | None:
-    one = snapshot.objects.get(uid)
-    return snapshot.row(one, query.state) if one is not None and _has_text(query, one.body) else None
+def _hosted_listing(snapshot: HostedSnapshot) -> Listing:
+    def matches(uid: str, query: Query) -> bool:
+        return uid in snapshot.objects
+
+    def hosted_row(uid: str, state: ObjectState | None) -> dict[str, Any] | None:
+        one = snapshot.objects.get(uid)
+        return None if one is None else snapshot.row(one, state)
+
+    return Listing(snapshot.name, snapshot.uids, snapshot.failing, snapshot.names, matches, hosted_row)
 
 
 async def page(operator: Operator, query: Query) -> dict[str, Any]:
     """Return one page of matching objects. `next` is the cursor for the following page, or `None`."""
+    chosen = [one for one in listings(operator) if query.controller in (None, one.name)]
+    candidates = [(listing, await _candidates(listing, query)) for listing in chosen if listing.name >= query.cursor[0]]
+    found = await _rows(candidates, query)
+    if query.has_total:
+        found["total"] = await _count(candidates, query)
+        found["namespaces"] = await _namespaces(chosen)
+    return found
+
+
+async def _candidates(listing: Listing, query: Query) -> list[str]:
+    """Return the UIDs of the objects that have a matching name, and may be in the requested state."""
+    await asyncio.sleep(0)
+    uids = listing.uids(query.state)
+    if not (uids and (query.text or query.namespace)):
+        return uids
+    named = set[str]()
+    async for batch in _batches(listing.names()):
+        named.update(uid for uid, namespace, name in batch if query.matches_name(namespace, name))
+    return [uid async for batch in _batches(uids) for uid in batch if uid in named]
+
+
+async def _batches[T](items: Iterable[T]) -> AsyncIterator[tuple[T, ...]]:
+    """Yield the items in batches, and let the event loop run before and after each."""
+    await asyncio.sleep(0)
+    for batch in itertools.batched(items, _SLICE, strict=False):
+        yield batch
+        await asyncio.sleep(0)
+
+
+async def _rows(candidates: Candidates, query: Query) -> dict[str, Any]:
     rows: list[dict[str, Any]] = []
     begin, position, uid = query.cursor
     last = ""
-    for listing in listings(operator):
-        if listing.name < begin or query.controller not in (None, listing.name):
-            continue
-        uids = listing.uids(query.state)
+    for listing, uids in candidates:
         start = _next_page_start(uids, position, uid) if listing.name == begin else 0
-        async for index, found in _matching(listing, query, uids, start):
+        async for index in _matching(listing, query, uids, start):
             if len(rows) == query.limit:
                 return {"objects": rows, "next": last}
+            if (found := listing.row(uids[index], query.state)) is None:
+                continue
             rows.append(found)
             if len(rows) % _ROWS == 0:
                 await asyncio.sleep(0)
             last = f"{listing.name} {index} {uids[index]}"
     return {"objects": rows, "next": None}
+
+
+async def _count(candidates: Candidates, query: Query) -> int:
+    """Count the matching objects. One that several controllers have counts once, although it has a row for each."""
+    found = set[str]()
+    for listing, uids in candidates:
+        async for index in _matching(listing, query, uids, 0):
+            found.add(uids[index])
+    return len(found)
+
+
+async def _namespaces(chosen: Sequence[Listing]) -> list[str]:
+    found = set[str]()
+    for listing in chosen:
+        async for batch in _batches(listing.names()):
+            found.update(namespace for _, namespace, _ in batch if namespace)
+    return sorted(found)[:MAX_PAGE_SIZE]
 
 
 def _next_page_start(uids: list[str], position: int, uid: str) -> int:
@@ -155,17 +156,15 @@ def _next_page_start(uids: list[str], position: int, uid: str) -> int:
     return uids.index(uid) + 1 if uid in uids else position
 
 
-async def _matching(
-    listing: Listing, query: Query, uids: list[str], start: int
-) -> AsyncIterator[tuple[int, dict[str, Any]]]:
-    """Yield the index in `uids` and the row of each object that matches the query."""
+async def _matching(listing: Listing, query: Query, uids: list[str], start: int) -> AsyncIterator[int]:
+    """Yield the index in `uids` of each object that matches the query."""
     for index in range(start, len(uids)):
-        if index % _SLICE == _SLICE - 1:
+        if (index - start) % _SLICE == 0:
             await asyncio.sleep(0)
         if query.error_id and group_id(listing.failing.get(uids[index], "")) != query.error_id:
             continue
-        if (found := listing.row(uids[index], query)) is not None:
-            yield index, found
+        if listing.matches(uids[index], query):
+            yield index
 
 
 @functools.lru_cache(maxsize=10_000)  # the same messages recur in every query
@@ -178,57 +177,22 @@ def group_id(message: str) -> str:
     return hashlib.blake2s(normalize_message(message).encode("utf-8", "replace"), digest_size=6).hexdigest()
 
 
-def _matches(snapshot: ControllerSnapshot, query: Query, uid: str, raw: Raw) -> bool:
-    if not _has_text(query, raw):
-        return False
-    if query.is_ours and snapshot.request(uid) is None and not snapshot.served.selection.is_ours(raw):
-        return False
-    if query.state is ObjectState.TERMINATING and not is_deleting(raw):
-        return False
-    if query.state is ObjectState.PAUSED and not _paused_by(snapshot, uid, raw):
-        return False
+def _matches(snapshot: ControllerSnapshot, uid: str, query: Query) -> bool:
     if query.state is ObjectState.SCHEDULED:
         request = snapshot.request(uid)
         if request is None or snapshot.state_of(request) is not ObjectState.SCHEDULED:
             return False
+    # Most queries need no body, which the cache may have to decode.
+    needs_body = query.is_ours or query.state is ObjectState.PAUSED or not snapshot.controller.selector.view.shows_all
+    if not needs_body and uid in snapshot.controller.store:
+        return True
+    raw = snapshot.body(uid)
+    return raw is not None and _body_matches(snapshot, uid, raw, query)
+
+
+def _body_matches(snapshot: ControllerSnapshot, uid: str, raw: Raw, query: Query) -> bool:
+    if query.is_ours and snapshot.request(uid) is None and not snapshot.served.selection.is_ours(raw):
+        return False
+    if query.state is ObjectState.PAUSED and not snapshot.paused_by(uid, raw):
+        return False
     return snapshot.controller.selector.view.shows_all or snapshot.controller.selector.view.matches(raw)
-
-
-def _paused_by(snapshot: ControllerSnapshot, uid: str, raw: Raw) -> str | None:
-    return snapshot.controller.selector.paused_by(raw) if uid in snapshot.controller.store else None
-
-
-def _has_text(query: Query, raw: Raw) -> bool:
-    return all(word in reference(raw).lower() for word in query.text.lower().split())
-
-
-def row(snapshot: ControllerSnapshot, uid: str, raw: Raw, clock: Clock) -> dict[str, Any]:
-    """Return an object's reconcile state in one controller, as an item of the `/api/v1/objects` response."""
-    request, controller, meta = snapshot.request(uid), snapshot.controller, metadata(raw)
-    state = snapshot.state_of(request) if request is not None else None
-    began = request.started if request is not None and state is ObjectState.RUNNING else controller.last_runs.get(uid)
-    paused_by = _paused_by(snapshot, uid, raw)
-    return {
-        "controller": snapshot.name,
-        "resource": snapshot.served.resource.kind_name,
-        "namespace": meta.get("namespace"),
-        "name": meta.get("name"),
-        "uid": uid,
-        "state": state,
-        "due_in": _due_in(request, state, snapshot.now),
-        "priority": None if request is None else "low" if request.low_priority else "high",
-        "attempt": request.attempt if request is not None else None,
-        "triggers": sorted(request.triggers) if request is not None else [],
-        "because": describe_triggers(request.triggers) if request is not None else None,
-        "since": time_of(clock, began) if began is not None else None,
-        "failing": uid in controller.failing,
-        "message": controller.failing.get(uid),
-        "terminating": is_deleting(raw) or uid not in snapshot.controller.store,
-        "paused": paused_by is not None,
-        "paused_by": paused_by,
-        "throttled": uid in controller.throttled,
-    }
-
-
-def _due_in(request: Request | None, state: ObjectState | None, now: float) -> float | None:
-    return None if request is None or state is ObjectState.RUNNING else round(max(0.0, request.due - now), 3)

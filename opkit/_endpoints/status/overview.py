@@ -1,13 +1,14 @@
 """Summarize an operator's controllers, watches, polls and tasks for `/api/v1/overview`."""
 
 import asyncio
+import itertools
 import os
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator, Sequence
 from typing import Any
 
 from opkit._core.config.settings import Role
 from opkit._endpoints.health import readiness
-from opkit._endpoints.status.controllers import ControllerSnapshot, snapshots
+from opkit._endpoints.status.controllers import ControllerSnapshot, ObjectState, snapshots
 from opkit._endpoints.status.hosted import HostedSnapshot
 from opkit._endpoints.status.recent import RecentCounters, RecentRates
 from opkit._leaderelection.leadership import Leadership
@@ -25,6 +26,7 @@ async def overview(operator: Operator, recent: RecentCounters, lag: float) -> di
     """Return the response of `/api/v1/overview`. `lag` is the event loop lag in seconds."""
     if recent.started_at is None:
         recent.take_snapshot(operator.clock.now())
+    totals = await _totals(operator)
     selected = {
         snapshot.name: await _selected(snapshot)
         for snapshot in snapshots(operator)
@@ -46,6 +48,7 @@ async def overview(operator: Operator, recent: RecentCounters, lag: float) -> di
             *(_controller(plan, found.get(id(plan)), selected, operator, recent) for plan in plans),
             *_hosted(operator, recent),
         ],
+        "totals": totals,
         "streams": _streams(operator),
         "polls": operator.polls(),
         "tasks": [
@@ -55,6 +58,33 @@ async def overview(operator: Operator, recent: RecentCounters, lag: float) -> di
         "undeclared_finalizers": list(_undeclared_finalizers(operator)),
         "loops": [loop for snapshot in found.values() for loop in snapshot.controller.loops.current()],
     }
+
+
+async def _totals(operator: Operator) -> dict[str, int]:
+    """Count the objects that fail, are not ready or are being deleted."""
+    controllers = [controller for served in operator._internals.resources() for controller in served.controllers]
+    failing: list[Collection[str]] = [controller.failing for controller in controllers]
+    terminating: list[Collection[str]] = [controller.terminating for controller in controllers]
+    if (hosted := HostedSnapshot.of(operator)) is not None:
+        failing.append(hosted.failing)
+        terminating.append(hosted.uids(ObjectState.TERMINATING))
+    return {
+        "failing": await _count_distinct(failing),
+        "not_ready": await _count_distinct([controller.not_ready for controller in controllers]),
+        "terminating": await _count_distinct(terminating),
+    }
+
+
+async def _count_distinct(parts: Sequence[Collection[str]]) -> int:
+    """Count the UIDs of several controllers, each once, regularly yielding to the event loop."""
+    if len(filled := [part for part in parts if part]) == 1:
+        return len(filled[0])
+    found = set[str]()
+    for part in filled:
+        for batch in itertools.batched(list(part), _SLICE, strict=False):
+            found.update(batch)
+            await asyncio.sleep(0)
+    return len(found)
 
 
 def _operator(operator: Operator, started_at: float, lag: float) -> dict[str, Any]:
@@ -74,6 +104,7 @@ def _operator(operator: Operator, started_at: float, lag: float) -> dict[str, An
         "lag": round(lag, 4),
         "kopf_handlers": len(hosted),
         "is_worker": operator.settings.queue.role is Role.WORK,
+        "is_outdated": operator._internals.is_outdated,
     }
 
 
@@ -116,6 +147,7 @@ def _controller(
         "due": due,
         "scheduled": scheduled,
         "failing": len(snapshot.controller.failing) if snapshot is not None else 0,
+        "not_ready": len(snapshot.controller.not_ready) if snapshot is not None else 0,
         "throttled": len(snapshot.controller.throttled) if snapshot is not None else 0,
         "throttled_for": round(throttle.longest_wait(), 3)
         if snapshot and (throttle := snapshot.controller.throttle)
@@ -137,6 +169,7 @@ def _hosted(operator: Operator, recent: RecentCounters) -> Iterator[dict[str, An
             "due": 0,
             "scheduled": len(snapshot.scheduled),
             "failing": len(snapshot.failing),
+            "not_ready": 0,
             "throttled": 0,
             "throttled_for": 0.0,
             **_rates(recent.rates(snapshot.host.stats, operator.clock.now())),

@@ -2,7 +2,7 @@
 Define the routes of the read-only JSON status API.
 
     GET /api/v1/overview          the operator's controllers, watches and `@opkit.poll` handlers
-    GET /api/v1/objects           a page of objects; ?controller=&state=&q=&way=&ours=&limit=&after=
+    GET /api/v1/objects           a page of objects; see `Query` for the parameters
     GET /api/v1/failures          failing objects, grouped by error
     GET /api/v1/objects/{resource}/{namespace or -}/{name}
                                   one object and its recent events, reconciles and writes
@@ -22,7 +22,8 @@ from opkit._endpoints.server.routes import RouteGroup
 from opkit._endpoints.status.authentication import Authenticator, Rejection
 from opkit._endpoints.status.explain import UnknownObject
 from opkit._endpoints.status.feed import EventStreams
-from opkit._endpoints.status.objects import Query
+from opkit._endpoints.status.pages import exact_first
+from opkit._endpoints.status.query import Query
 from opkit._endpoints.status.state import StatusSource
 
 PATHS = (
@@ -96,11 +97,11 @@ async def _refusal(request: aiohttp.web.Request, authenticator: Authenticator) -
 
 
 def _rechecking_token(handler: RouteHandler, authenticator: Authenticator) -> RouteHandler:
-    """Wrap a streaming handler, to disconnect the client once its token is no longer valid."""
+    """Wrap a streaming handler, to disconnect the client once its token is no longer accepted."""
 
     async def recheck_token(request: aiohttp.web.Request) -> None:
         refused = None
-        while refused is None or refused[0] not in (401, 403):  # other statuses say nothing about the token
+        while refused is None:
             await asyncio.sleep(_RECHECK_INTERVAL)
             refused = await _refusal(request, authenticator)
         if request.transport is not None:
@@ -159,7 +160,7 @@ class _Api:
             query = Query.parse(request.query)
         except ValueError as error:
             return _json({"message": str(error)}, 400)
-        found = await self._state.objects(query)
+        found = await exact_first(self._state.objects, query)
         return _response(await _serialize_page(found.pop("objects"), found))
 
     async def failures(self, request: aiohttp.web.Request) -> aiohttp.web.Response:

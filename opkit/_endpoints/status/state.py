@@ -1,7 +1,7 @@
 """
 Provide an operator's status as JSON-compatible data.
 
-Error messages from handlers are truncated or hidden, according to `settings.ui.messages`.
+The messages of errors and of the `Ready` condition are truncated or hidden, according to `settings.ui.messages`.
 """
 
 import asyncio
@@ -14,13 +14,18 @@ from opkit._endpoints.server.lag import meter
 from opkit._endpoints.status.decisions import describe_decisions
 from opkit._endpoints.status.explain import explain_object
 from opkit._endpoints.status.failures import failures
-from opkit._endpoints.status.objects import Query, page
+from opkit._endpoints.status.objects import page
 from opkit._endpoints.status.overview import overview
+from opkit._endpoints.status.query import Query
 from opkit._endpoints.status.recent import RecentCounters
+from opkit.errors import shortened
 lazy from opkit._runtime.operator import Operator
 
 # Seconds for which a response is cached.
 _FRESH = 0.5
+
+# Any client can write a condition, and not every schema limits its reason.
+_LONGEST_REASON = 100
 
 
 class StatusSource(Protocol):
@@ -94,7 +99,7 @@ class OperatorStatus:
 
     async def explain(self, resource: str, namespace: str | None, name: str) -> dict[str, Any]:
         """Return one object's state and its recent events, reconciles and writes. Raises `UnknownObject`."""
-        found = await explain_object(self._operator, resource, namespace, name)
+        found = self._with_shown_message(await explain_object(self._operator, resource, namespace, name))
         for part in ("controllers", "decisions"):
             found[part] = [self._with_shown_message(one) for one in found[part]]
         found["told"] = [line._asdict() for line in describe_decisions(found["decisions"])]
@@ -108,6 +113,9 @@ class OperatorStatus:
         return [self._with_shown_message(one) for one in data["objects"]]
 
     def _with_shown_message(self, data: dict[str, Any]) -> dict[str, Any]:
-        if not data.get("message"):
-            return data
-        return {**data, "message": self._operator.settings.ui.shown(data["message"])}
+        if data.get("message"):
+            data = {**data, "message": self._operator.settings.ui.shown(data["message"])}
+        if condition := data.get("not_ready"):
+            reason = shortened(condition["reason"], _LONGEST_REASON)
+            data = {**data, "not_ready": self._with_shown_message({**condition, "reason": reason})}
+        return data

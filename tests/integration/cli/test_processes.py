@@ -200,6 +200,8 @@ def _check_state(group):
         assert len(found["objects"]) == 3 or found["next"] is None
         names, after = names + [one["name"] for one in found["objects"]], found["next"]
     assert len(names) == len(set(names)) == 20
+    found = json.loads(get(f"http://{page}/api/v1/objects?q=long1&limit=1&total=1")[1])
+    assert ([one["name"] for one in found["objects"]], found["total"]) == (["long1"], sum("long1" in n for n in names))
     found = group.json_of("status")
     assert found["operator"]["pid"] == group.process.pid
     assert [one["pid"] for one in found["operator"]["processes"]] == group.children()

@@ -1,5 +1,7 @@
 """Test the token files of --trigger-token, --metrics-token and --ui-token."""
 
+import asyncio
+
 import click
 import pytest
 from click.testing import CliRunner
@@ -8,8 +10,8 @@ from opkit._cli.run_options.endpoints import endpoint_options
 
 
 class Tokens:
-    def triggers(self, token):
-        return token
+    def triggers(self, check_token):
+        return [token for token in ("hunter2", "hunter3") if asyncio.run(check_token(token, 0.0)) is None]
 
 
 @click.command()
@@ -22,7 +24,7 @@ def command(endpoints):
 def test_a_token_file_may_be_saved_on_windows(tmp_path, encoding):
     (path := tmp_path / "token").write_text("hunter2\r\n", encoding)
     result = CliRunner().invoke(command, ["--trigger", "127.0.0.1:0", "--trigger-token", str(path)])
-    assert result.output == "'hunter2'\n"
+    assert result.output == "['hunter2']\n"
 
 
 @pytest.mark.parametrize("option", ["--trigger", "--metrics", "--ui"])

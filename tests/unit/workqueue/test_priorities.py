@@ -10,7 +10,7 @@ import pytest
 import opkit
 from opkit._cli.explain import _controller_state
 from opkit._endpoints.status.controllers import snapshots
-from opkit._endpoints.status.objects import row
+from opkit._endpoints.status.rows import row
 from opkit._sharedqueue.backends.memory import MemoryBackend
 from opkit.queue import InMemoryQueue
 from tests.support.sizes import IS_FULL

@@ -138,10 +138,11 @@ def test_sign_in_cookie_authenticates_requests_and_event_streams():
 
 
 @pytest.mark.rule("16.5")
-def test_event_stream_closes_when_its_token_is_revoked(monkeypatch):
-    """A failed token review does not close it."""
+@pytest.mark.parametrize("status", [403, 429, 500])
+def test_event_stream_closes_when_its_token_is_no_longer_accepted(monkeypatch, status):
+    """The holder of a revoked token can cause a 429, and a removed token file gives a 500."""
     monkeypatch.setattr(module, "_RECHECK_INTERVAL", 0.01)
-    verdicts = [None, (500, "no answer"), None, (403, "not any more")]
+    verdicts = [None, None, (status, "not any more")]
 
     async def judge(token, now):
         return verdicts.pop(0) if len(verdicts) > 1 else verdicts[0]

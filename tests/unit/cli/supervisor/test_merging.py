@@ -68,6 +68,7 @@ def part(number, **more):
         "due": 1,
         "scheduled": 2,
         "failing": 1,
+        "not_ready": 3,
         "runs_per_minute": 2.0,
         "failures_per_minute": 0.5,
         "p50": None,
@@ -82,7 +83,15 @@ def part(number, **more):
         "failures": 0,
         "problem": "refused" if number == 2 else None,
     }
-    return {"operator": operator, "controllers": [controller], "streams": [stream], "polls": {}, **more}
+    totals = {"failing": 1, "not_ready": 3, "terminating": number}
+    return {
+        "operator": operator,
+        "controllers": [controller],
+        "totals": totals,
+        "streams": [stream],
+        "polls": {},
+        **more,
+    }
 
 
 def test_overview_sums_runs_but_not_cached_objects():
@@ -93,6 +102,7 @@ def test_overview_sums_runs_but_not_cached_objects():
     assert (operator["leadership"]["slots"], operator["leadership"]["identity"]) == (128, None)
     assert [one["silence"] for one in operator["processes"]] == [None, None, "is to be started"]
     assert [one.get("pid") for one in operator["processes"]] == [1, 2, None]
+    assert found["totals"] == {"failing": 2, "not_ready": 6, "terminating": 3}
     assert controller == {
         **part(1)["controllers"][0],
         "running": 3,
@@ -100,6 +110,7 @@ def test_overview_sums_runs_but_not_cached_objects():
         "due": 2,
         "scheduled": 4,
         "failing": 2,
+        "not_ready": 6,
         "runs_per_minute": 4.0,
         "failures_per_minute": 1.0,
         "p99": 0.2,
@@ -116,10 +127,13 @@ def test_overview_sums_runs_but_not_cached_objects():
 
 
 def test_equal_failure_groups_are_merged():
-    one, other = ({"controller": "a", "id": id, "message": "no", "count": 4, "objects": [1, 2, 3]} for id in "xy")
+    group = {"controller": "a", "message": "no 1", "varies": False, "count": 4, "objects": [1, 2, 3]}
+    one, other = ({**group, "id": id} for id in "xy")
     assert merging.failures([{"failures": [one]}, {"failures": [one, other]}]) == {
         "failures": [{**one, "count": 8, "objects": [1, 2, 3, 1, 2]}, other]
     }
+    (merged,) = merging.failures([{"failures": [one]}, {"failures": [{**one, "message": "no 2"}]}])["failures"]
+    assert merged["varies"]
 
 
 def test_explanation_comes_from_the_process_that_owns_the_object():

@@ -5,16 +5,15 @@ import types
 import pytest
 
 from opkit._endpoints.status import objects
-from opkit._endpoints.status.controllers import ControllerSnapshot
-from opkit._endpoints.status.objects import Query
+from opkit._endpoints.status.query import Query
 
 MANY = 1100
 
 
 @pytest.fixture
 def turns(monkeypatch):
-    """Count the bodies read and rows built in each iteration of the event loop."""
-    found = [{"bodies": 0, "rows": 0}]
+    """Count the objects examined and rows built in each iteration of the event loop."""
+    found = [{"objects": 0, "rows": 0}]
 
     def counted(what, function):
         def call(*args):
@@ -25,9 +24,10 @@ def turns(monkeypatch):
 
     async def sleep(seconds):
         assert seconds == 0
-        found.append({"bodies": 0, "rows": 0})
+        found.append({"objects": 0, "rows": 0})
 
-    monkeypatch.setattr(ControllerSnapshot, "body", counted("bodies", ControllerSnapshot.body))
+    monkeypatch.setattr(objects, "_matches", counted("objects", objects._matches))
+    monkeypatch.setattr(Query, "matches_name", counted("objects", Query.matches_name))
     monkeypatch.setattr(objects, "row", counted("rows", objects.row))
     monkeypatch.setattr(objects, "asyncio", types.SimpleNamespace(sleep=sleep))
     return found
@@ -43,10 +43,11 @@ def test_listing_objects_yields_to_the_event_loop(seen, turns):
         ({"limit": "1000"}, 1000),
         ({"q": "w10"}, 111),
         ({"q": "no", "state": "scheduled"}, 0),
-        ({"state": "terminating"}, 0),
+        ({"state": "paused"}, 0),
+        ({"limit": "1", "total": "1"}, 1),
     ):
-        turns[:] = [{"bodies": 0, "rows": 0}]
+        turns[:] = [{"objects": 0, "rows": 0}]
         assert len(status.request("objects", Query.parse(query))["objects"]) == rows
-        assert sum(turn["bodies"] for turn in turns) >= 1000
-        assert max(turn["bodies"] for turn in turns) <= 500
+        assert sum(turn["objects"] for turn in turns) >= 1000
+        assert max(turn["objects"] for turn in turns) <= 500
         assert max(turn["rows"] for turn in turns) <= 50

@@ -96,12 +96,14 @@ def test_finalizer_runs_and_retries_are_not_called_reconciles(seen, registry):
     status.op.drain()
     status.op.delete(WIDGET)
     failed, planned = decision_lines(status)[-2:]
-    assert failed.startswith("Finalizer ran because the object is being deleted")
+    assert failed.startswith("Finalizer example.com/cleanup ran because the object is being deleted")
     assert planned.startswith("Next finalizer call (attempt 2)")
     *_, now = _text_lines(status.request("explain", "widgets", None, "a"))
     assert "will finalize this object" in now and "The last attempt failed: ValueError: busy" in now
     status.op.advance(60)
-    assert "Finalizer ran (attempt 2) because the previous run failed: success" in decision_lines(status)
+    assert "Finalizer example.com/cleanup ran (attempt 2) because the previous run failed: success" in decision_lines(
+        status
+    )
 
 
 @pytest.mark.parametrize("added", ["refused", "discarded"])

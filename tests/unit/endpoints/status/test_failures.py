@@ -13,3 +13,11 @@ def test_only_the_fifty_most_frequent_errors_are_returned(seen):
     found = status.request("failures")["failures"]
     assert (len(found), found[0]["count"], found[0]["message"]) == (50, 2, "ValueError: hotel hotel")
     assert [one["name"] for one in found[0]["objects"]] == ["w63", "w64"]
+
+
+def test_a_group_says_whether_its_messages_differ(seen):
+    status = seen()
+    for number, reason in enumerate(["HTTP 503", "HTTP 401", "HTTP 404", "no disk 1", "no disk 1"]):
+        status.op.add("widgets", f"w{number}", spec={"fail": reason})
+    status.op.drain()
+    assert [(one["count"], one["varies"]) for one in status.request("failures")["failures"]] == [(3, True), (2, False)]

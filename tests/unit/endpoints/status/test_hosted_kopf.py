@@ -7,7 +7,7 @@ import pytest
 from opkit._cli.explain import _text_lines
 from opkit._cli.status import status_sections
 from opkit._endpoints.status.explain import UnknownObject
-from opkit._endpoints.status.objects import Query
+from opkit._endpoints.status.query import Query
 from opkit.testing import NotSettled
 
 pytestmark = pytest.mark.rule("22.16")
@@ -188,3 +188,15 @@ def test_the_progress_of_another_operator_is_not_shown(start):
     it.op.lose_leadership()
     it.op.gain_leadership()
     assert it.controller("kopf")["failing"] == 0
+
+
+def test_a_deletion_names_the_delete_handler_that_fails(start):
+    it = start("""
+        @kopf.on.delete("example.com", "v1", "things")
+        async def remove(**_):
+            raise kopf.TemporaryError("the database is in use:\\nby two sessions", delay=300)
+    """)
+    it.op.delete(it.thing)
+    it.op.advance(1)
+    assert explain(it).splitlines()[1] == "The deletion waits for the kopf handler remove, which has failed."
+    assert "the database is in use: … (more lines in the log)" in explain(it)

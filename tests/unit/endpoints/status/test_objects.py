@@ -4,7 +4,7 @@ import pytest
 
 import opkit
 from opkit._cli.explain import _controller_state
-from opkit._endpoints.status.objects import Query
+from opkit._endpoints.status.query import Query
 from tests.unit.endpoints.status.conftest import WIDGETS
 
 
@@ -118,11 +118,15 @@ def test_invalid_cursor_starts_at_the_first_page(after):
         (
             {"state": "sleeping"},
             "the query parameter state must be one of running, due, scheduled, failing, terminating, paused, "
-            "not 'sleeping'",
+            "not-ready, throttled, not 'sleeping'",
         ),
         ({"limit": "0"}, "the query parameter limit must be a number from 1 to 1000, not '0'"),
         ({"limit": "x"}, "the query parameter limit must be a number from 1 to 1000, not 'x'"),
         ({"limit": "9" * 5000}, f"the query parameter limit must be a number from 1 to 1000, not '{'9' * 5000}'"),
+        (
+            {"total": "1", "after": "widgets 1 x"},
+            "the query parameter total works only for the first page; remove total or after",
+        ),
         ({"sort": "name"}, "unknown parameter 'sort'"),
     ],
 )
