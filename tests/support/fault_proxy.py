@@ -29,8 +29,8 @@ class _Way:
 class FaultProxy:
     """Run the proxy in its own thread, as a context manager. All methods are thread-safe."""
 
-    def __init__(self, port: int):
-        self.port = 0
+    def __init__(self, port: int, listen_port: int = 0):
+        self.port = listen_port
         """The loopback port that clients connect to."""
         self.held = threading.Event()
         """Set when traffic is held back by a cut."""
@@ -69,7 +69,7 @@ class FaultProxy:
 
     async def _listen(self) -> None:
         self._requests, self._replies, self._end = _Way(), _Way(), asyncio.Event()
-        with socket.create_server(("127.0.0.1", 0)) as listener:
+        with socket.create_server(("127.0.0.1", self.port)) as listener:
             listener.setblocking(False)
             self.port = listener.getsockname()[1]
             self._ready.set()

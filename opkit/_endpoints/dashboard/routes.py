@@ -17,7 +17,7 @@ from opkit._endpoints.status.authentication import Authenticator
 from opkit._endpoints.status.state import StatusSource
 
 # In dependency order.
-_SCRIPTS = ("dom", "format", "operator", "parts", "overview", "objects", "object", "main")
+_SCRIPTS = ("dom", "format", "operator", "parts", "history", "header", "overview", "objects", "object", "main")
 
 
 def document(nonce: str) -> str:

@@ -4,11 +4,15 @@ import os
 from urllib.parse import urlsplit
 
 import pytest
-from playwright.sync_api import sync_playwright
+from playwright.sync_api import expect, sync_playwright
 
 from opkit._endpoints.server.address import is_loopback
 from tests.e2e.dashboard import chromium
 from tests.e2e.dashboard.shop import opened
+from tests.e2e.dashboard.widgets import running_widgets
+
+# The page pauses for up to 10 s after a slow response.
+expect.set_options(timeout=30_000)
 
 
 # Not session-scoped: while Playwright runs, no other test can run an event loop in this thread.
@@ -62,3 +66,11 @@ def shop(tmp_path_factory):
     """Start an operator with several faults. All tests share it, so do not change its state."""
     with opened(tmp_path_factory.mktemp("shop")) as running:
         yield running
+
+
+@pytest.fixture
+def widgets(page, tmp_path):
+    """Start an operator without objects for one test."""
+    with running_widgets(tmp_path) as running:
+        yield running
+        page.close()  # before the operator ends, which the page would report

@@ -88,7 +88,9 @@ class Shop:
         """Mark the replicas of a WebApp as ready, and wait until the operator has seen it."""
         deployment, webapp = _path(_DEPLOYMENTS, "deployments", place), _path(_WEBAPPS, "webapps", place)
         eventually(lambda: self._api.get(deployment).status == 200)
-        self._api.patch(f"{deployment}/status", {"status": {"replicas": 2, "readyReplicas": 2}}).ok(200)
+        counts = dict.fromkeys(("replicas", "updatedReplicas", "readyReplicas", "availableReplicas"), 2)
+        generation = self._api.get(deployment).ok(200)["metadata"]["generation"]
+        self._api.patch(f"{deployment}/status", {"status": {**counts, "observedGeneration": generation}}).ok(200)
         eventually(lambda: self._api.get(webapp).ok(200).get("status", {}).get("readyReplicas") == 2)
 
 

@@ -7,6 +7,7 @@ from playwright import sync_api
 
 from tests.e2e.dashboard import barriers
 from tests.e2e.dashboard.shop import REFUSED, SAMPLE, SILENT, address_of
+from tests.e2e.dashboard.test_sign_in import sign_in
 from tests.e2e.kube.conftest import process
 
 VIEWS = ["#/", "#/objects", f"#/object/webapps.example.com/{REFUSED}"]
@@ -75,8 +76,7 @@ def answer_otherwise(page, change):
         found = route.fetch()
         route.fulfill(response=found, body=json.dumps(change(found.json())))
 
-    page.route("**/api/v1/stream**", lambda route: route.fulfill(content_type="text/event-stream", body=": quiet\n\n"))
-    page.route(lambda url: "/api/v1/" in url and "/stream" not in url, answer)
+    page.route("**/api/v1/**", answer)
 
 
 @pytest.mark.rule("16.11")
@@ -133,29 +133,21 @@ def test_replica_without_shards_shows_a_notice(page, shop, expect):
     expect(page.get_by_role("status")).to_contain_text("This replica has no shards yet")
 
 
-@pytest.mark.rule("16.11")
-def test_data_is_marked_stale_while_offline(page, shop, complaints, expect):
-    page.goto(shop.url)
-    expect(page.get_by_role("link", name=SILENT)).to_be_visible()
-    page.context.set_offline(True)
-    notice = page.get_by_role("status")
-    expect(notice).to_contain_text("Stale since", timeout=30_000)
-    expect(page.get_by_role("link", name=SILENT)).to_be_visible()
-    page.context.set_offline(False)
-    expect(notice).not_to_contain_text("Stale since", timeout=30_000)
-    assert {complaint.partition(" net::")[0] for complaint in complaints} == {"console: Failed to load resource:"}
-    complaints.clear()
-
-
-def test_invalid_token_is_reported_and_valid_token_survives_a_reload(page, complaints, expect, tmp_path):
+def test_error_about_an_invalid_token_stays_and_valid_token_survives_a_reload(page, complaints, expect, tmp_path):
     (tmp_path / "token").write_text("öffne dich, Сезам", encoding="utf-8")
     options = ("--embedded", "--ui", "127.0.0.1:0", "--ui-token", str(tmp_path / "token"))
     with process(SAMPLE.parent / "minimal/handlers.py", "", *options, log=tmp_path / "log") as operator:
+        page.clock.install()
         page.goto(f"http://{address_of(operator, tmp_path / 'log')}")
-        for token in ("wrong", "öffne dich, Сезам"):
-            page.get_by_label("Token").fill(token)
-            page.get_by_role("button", name="Sign in").click()
-            expect(page.get_by_text("Invalid token") if token == "wrong" else page.get_by_text("Ready")).to_be_visible()
+        sign_in(page, "wrong")
+        expect(page.get_by_text("Invalid token")).to_be_visible()
+        page.evaluate("document.dispatchEvent(new Event('visibilitychange'))")
+        for _ in range(3):
+            page.clock.run_for(5000)
+            page.evaluate("fetch('/').then(answer => answer.text())")
+        assert page.get_by_role("alert").inner_text() == "Invalid token."
+        sign_in(page, "öffne dich, Сезам")
+        expect(page.get_by_role("heading", name="Controllers")).to_be_visible()
         page.reload()
         expect(page.get_by_role("heading", name="Controllers")).to_be_visible()
         page.goto("about:blank")  # or the browser logs errors when the operator exits

@@ -10,7 +10,7 @@ function h(tag, attributes, ...children) {
     if (name.startsWith("on")) made[name] = value;
     else if (value != null && value !== false) made.setAttribute(name, value === true ? "" : value);
   }
-  made.append(...children.flat(9).filter((child) => child != null && child !== false));
+  made.append(...children.flat(9).filter((child) => child != null && child !== false && child !== ""));
   return made;
 }
 

@@ -18,9 +18,18 @@ function count(number, one, many = `${one}s`) {
   return `${number.toLocaleString("en")} ${number === 1 ? one : many}`;
 }
 
-/** Return the seconds since a time, correcting for skew between the browser's and the operator's clocks. */
+function sentence(text) {
+  return `${text.charAt(0).toUpperCase()}${text.slice(1)}.`;
+}
+
+/** Return the operator's time in its last response, so that no time advances while the data is stale. */
+function operatorTime() {
+  return Date.parse(known.overview.operator.time);
+}
+
+/** Return the seconds since a time. */
 function since(moment) {
-  return Math.max(0, (Date.now() + known.skew - Date.parse(moment)) / 1000);
+  return Math.max(0, (operatorTime() - Date.parse(moment)) / 1000);
 }
 
 // Created once, because it costs more than the rest of a row.
@@ -43,8 +52,8 @@ function ago(moment) {
   return timed(moment, `${duration(since(moment))} ago`);
 }
 
-/** Format when a row is due: `row.due_in` seconds after `row.seen`. */
+/** Format when a row is due. */
 function until(row) {
-  const due = row.seen + row.due_in * 1000, left = (due - Date.now()) / 1000;
-  return timed(new Date(due + known.skew).toISOString(), left < 1 ? "now" : `in ${duration(left)}`);
+  const due = new Date(operatorTime() + row.due_in * 1000);
+  return timed(due.toISOString(), row.due_in < 1 ? "now" : `in ${duration(row.due_in)}`);
 }

@@ -1,9 +1,17 @@
-// Route between views, draw the header and notices, and keep the data up to date.
+// Route between views, and keep their data up to date.
 
-const view = { page: overviewPage, given: {}, data: null, rejection: null, more: 0, pending: 0, end: () => {}, seen: 0, drawn: 0 };
+const view = {
+  page: overviewPage, given: {}, data: null,
+  rejection: null, // why the operator has refused this view's request
+  outage: null, // why the last request has failed, so that the data is stale
+  onLoad: null, // a function to call once the next data is drawn
+};
 
-// Responses can arrive out of order, so each request, event and change of view gets a number, and only a higher one is shown.
-const sequence = { last: 0, shown: 0 };
+// The least and the most milliseconds between a response and the next request.
+const SHORTEST_PAUSE = 1000, LONGEST_PAUSE = 10_000;
+
+// Only the latest request counts, so that a late response replaces nothing.
+const polling = { latest: 0, timer: null };
 
 /** Return the view for the URL fragment: `#/`, `#/objects?state=failing`, `#/object/webapps.example.com/default/shop`. */
 function route() {
@@ -27,112 +35,62 @@ function plain(part) {
 }
 
 function go() {
-  view.end();
   [view.page, view.given] = route();
-  view.more = 0;
-  setContent(++sequence.last, null, null);
+  Object.assign(view, { data: null, rejection: null, onLoad: returnToLink });
+  draw();
   // Move the focus now, so that a late response does not interrupt typing.
-  document.getElementById("main").focus({ preventScroll: true });
+  if (!document.activeElement.closest(".filters")) document.getElementById("main").focus({ preventScroll: true });
   scrollTo(0, 0);
   refresh();
-  view.end = follow(view.page.stream(view.given), take, refresh);
 }
 
-/** Fetch the current view's data. */
+/** Fetch and draw the overview and the current view's data, and plan the next refresh. */
 async function refresh() {
-  const number = ++sequence.last;
-  view.seen = Date.now();
-  view.pending++;
-  try {
-    setContent(number, await view.page.load(view.given), null);
-  } catch (error) {
-    if (!(error instanceof RequestError)) throw error;
-    // Keep the old data while the operator is unreachable; a notice marks it as stale.
-    if (error.status) setContent(number, null, error);
-  } finally {
-    view.pending--;
-  }
+  clearTimeout(polling.timer);
+  const number = ++polling.latest, began = performance.now();
+  const [overview, content] = await Promise.allSettled([api("overview"), view.page.load(view.given)]);
+  if (number !== polling.latest) return;
+  take(overview, content);
   draw();
+  if (view.data && !view.outage) {
+    view.onLoad?.();
+    view.onLoad = null;
+  }
+  // A slow response means a long list or a busy operator, which should not spend its time on this page.
+  const pause = view.outage ? 0 : Math.min(4 * (performance.now() - began), LONGEST_PAUSE);
+  polling.timer = setTimeout(refreshIfShown, Math.max(pause, SHORTEST_PAUSE));
 }
 
-/** Set the view's data and its rejection, unless it has newer ones. */
-function setContent(number, data, rejection) {
-  if (number < sequence.shown) return;
-  sequence.shown = number;
-  Object.assign(view, { data, rejection });
+function refreshIfShown() {
+  // In the sign-in form, a refresh would replace the error about a wrong token.
+  if (!document.hidden && !view.rejection?.needsSignIn) refresh();
 }
 
-function take(name, event) {
-  view.seen = Date.now();
-  // An unknown object may have been created in the meantime.
-  if (name === "decisions") setContent(++sequence.last, objectPage.take(event), null);
-  else {
-    takeOverview(event);
-    // Do not pile up requests on a slow operator.
-    if (!view.pending) return refresh();
-  }
-  draw();
+/** Store the settled requests for the overview and for the view. */
+function take(overview, content) {
+  const errors = [overview.reason, content.reason].filter(Boolean);
+  for (const error of errors) if (!(error instanceof RequestError)) throw error;
+  // Keep the old data while the operator is unreachable; a notice marks it as stale.
+  view.outage = errors.find((error) => error.isOutage);
+  if (view.outage) return;
+  if (overview.value) takeOverview(overview.value);
+  else known.overview = null;
+  view.rejection = errors[0];
+  view.data = view.rejection ? null : content.value;
 }
 
 function draw() {
-  const { page, given, data, rejection } = view;
-  view.drawn = Date.now();
+  const { page, given, rejection } = view, main = document.getElementById("main");
   document.title = [page.title(given), known.overview?.operator.name ?? "opkit"].filter(Boolean).join(" – ");
   show(document.getElementById("top"), head());
   show(document.getElementById("notice"), notices());
-  const main = document.getElementById("main");
-  if ([401, 403, 429].includes(rejection?.status)) show(main, signIn(rejection));
-  else if (rejection) show(main, h("p", { class: "quiet" }, rejection.message));
-  else if (data) show(main, page.draw(data));
+  if (rejection?.needsSignIn) show(main, signIn(rejection));
+  else show(main, page.controls?.(given), view.data ? page.draw(view.data) : h("p", { class: "quiet" }, whyEmpty()));
 }
 
-const PHASES = { ready: ["good", "Ready"], standby: ["none", "On standby"], stopping: ["warn", "Stopping"] };
-
-function head() {
-  const operator = known.overview?.operator;
-  if (!operator) return h("a", { class: "name plain", href: "#/" }, "opkit");
-  const [mood, phase] = PHASES[operator.phase] ?? ["warn", `Not ready: ${operator.phase}`];
-  const find = (event) => {
-    event.preventDefault();
-    location.hash = `#/objects?${new URLSearchParams(new FormData(event.currentTarget))}`;
-  };
-  const link = (to, page, text) => h("a", { href: to, "aria-current": view.page === page && "page" }, text);
-  return [
-    h("a", { class: "name plain", href: "#/" }, operator.name),
-    known.silentSince ? tag("bad", "Not responding") : tag(mood, phase),
-    h("nav", null, link("#/", overviewPage, "Overview"), link("#/objects", objectsPage, "Objects")),
-    h("span", { class: "quiet since" }, `${operator.files.join(" ")}, up ${duration(operator.uptime + since(operator.time))}, opkit ${operator.version}`),
-    h("form", { role: "search", "aria-label": "Objects", onsubmit: find },
-      h("input", { type: "search", name: "q", "aria-label": "Find an object", placeholder: "Find an object" })),
-  ];
-}
-
-/** Return the warnings that are shown above every view. */
-function notices() {
-  const notice = (mood, ...text) => h("div", { class: mood }, ...text);
-  const found = [];
-  if (known.silentSince) {
-    found.push(notice("bad", `Stale since ${new Date(known.silentSince).toLocaleTimeString()}: the operator is not responding. Retrying …`));
-  }
-  if (!known.overview) return found;
-  const { operator, streams } = known.overview;
-  if (operator.phase !== "ready") found.push(notice(operator.ready ? "none" : "warn", sentence(operator.reason)));
-  if (operator.ready && operator.leadership.slots === 0) {
-    found.push(notice("none", "This replica has no shards yet; they are being assigned."));
-  }
-  if (operator.lag >= 0.5) {
-    found.push(notice("warn", `The event loop lags by ${duration(operator.lag)}; see the log for the code that blocks it.`));
-  }
-  const broken = streams.filter(troubleOf);
-  if (operator.ready && broken.length) {
-    const names = broken.slice(0, 3).map((one) => one.stream).join(", ") + (broken.length > 3 ? " and others" : "");
-    found.push(notice("bad", `Missing changes to ${names}: ${troubleOf(broken[0]).split(" (")[0]}.`));
-  }
-  return found;
-}
-
-function sentence(text) {
-  return `${text.charAt(0).toUpperCase()}${text.slice(1)}.`;
+function whyEmpty() {
+  if (view.outage) return `Can't load this page: ${view.outage.message}.`;
+  return view.rejection?.message ?? "Loading …";
 }
 
 function signIn(rejection) {
@@ -148,7 +106,7 @@ function signIn(rejection) {
     }
     draw();
   };
-  return h("form", { class: "panel sign-in", onsubmit: send },
+  return h("form", { class: "panel sign-in", "data-key": "sign-in", onsubmit: send },
     h("h1", null, "Sign in"),
     h("label", null, "Token", h("input", { name: "token", type: "password", autocomplete: "current-password", required: true })),
     h("p", { class: "hint", role: "alert" }, sentence(rejection.message)),
@@ -156,6 +114,8 @@ function signIn(rejection) {
 }
 
 addEventListener("hashchange", go);
+document.addEventListener("visibilitychange", refreshIfShown);
+document.getElementById("main").addEventListener("click", rememberLink);
 document.querySelector(".skip").onclick = (event) => {
   event.preventDefault();
   document.getElementById("main").focus();
@@ -166,11 +126,4 @@ addEventListener("keydown", (event) => {
     document.querySelector("#top input")?.focus();
   }
 });
-// Redraw relative times, and refetch after 10 quiet seconds, because a dead connection raises no error.
-setInterval(() => {
-  if (document.hidden) return;
-  // Use the absolute difference, in case the clock was set back.
-  if (Math.abs(Date.now() - view.seen) > 10_000) refresh();
-  else if (known.overview && Math.abs(Date.now() - view.drawn) > 800) draw();
-}, 1000);
 go();

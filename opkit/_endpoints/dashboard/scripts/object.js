@@ -2,23 +2,15 @@
 
 const objectPage = {
   title: (place) => `${place.name} – ${place.resource}`,
-  stream: (place) => `?object=${objectPath(place)}`,
-
-  async load(place) {
-    const [found] = await Promise.all([api(`objects/${objectPath(place)}`), api("overview").then(takeOverview)]);
-    return objectPage.take(found);
-  },
-
-  take(found) {
-    return { ...found, controllers: rows(found.controllers) };
-  },
+  load: (place) => api(`objects/${objectPath(place)}`),
 
   draw(found) {
     const story = [...found.told].reverse();
     return [
       h("h1", null, found.namespace ? `${found.namespace}/${found.name}` : found.name),
       h("p", { class: "facts" }, facts(found).map((fact) => h("span", null, fact))),
-      panel("Now", null, standing(found), found.undeclared_finalizers.map((one) => h("p", { class: "now warn" }, one.message))),
+      panel("Now", null, waitingFor(found), standing(found),
+        found.undeclared_finalizers.map((one) => h("p", { class: "now warn" }, one.message))),
       panel("History", story.length > 0 && "Newest first.",
         story.length
           ? h("ol", { class: "story" }, story.map((line) => h("li", { class: line.tone },
@@ -40,12 +32,21 @@ function facts(found) {
   ].filter(Boolean);
 }
 
+/** Return why the object is not ready, and what its deletion waits for. */
+function waitingFor(found) {
+  const deletions = new Set(found.controllers.map((row) => row.deletion).filter(Boolean));
+  return [
+    found.not_ready && h("p", { class: "now" }, tag("warn", "not ready"), " ", notReady(found.not_ready)),
+    [...deletions].map((cause) => h("p", { class: "now" }, tag("warn", "being deleted"), " ", cause)),
+  ];
+}
+
 function standing(found) {
   if (found.gone) return h("p", { class: "now" }, "The object was deleted.");
   if (found.elsewhere) return h("p", { class: "now" }, `Assigned to replica ${found.elsewhere}; see that replica for details.`);
   if (found.elsewhere === "") return h("p", { class: "now" }, "Not assigned to any replica.");
   return found.controllers.map((row) => h("div", { class: "now", "data-key": `${row.controller} ${row.handler}` },
-    h("h3", null, row.controller, row.handler && ` (${row.handler})`, " ", row.failing && tag("bad", "failing"), row.terminating && tag("warn", "being deleted"),
+    h("h3", null, row.controller, row.handler && ` (${row.handler})`, " ", row.failing && tag("bad", "failing"), row.throttled && tag("warn", "throttled"),
       row.paused && tag("none", "paused"), !row.handler && isStuck(row) && tag("warn", "much longer than usual")),
     h("p", null, now(row, found)),
     row.failing && h("p", null, "The last run failed: ", h("span", { class: "message" }, row.message))));
@@ -55,10 +56,10 @@ function now(row, found) {
   const because = row.because && `, because ${row.because}`, attempt = row.attempt > 1 && ` (attempt ${row.attempt})`;
   if (row.state === "running") return ["Running for ", timed(row.since, duration(since(row.since))), attempt, because, "."];
   if (row.paused) return `Paused, because when= (${row.paused_by}) is false.`;
+  if (row.throttled) return ["Throttled by an external service.", row.due_in != null && [" Next run ", h("b", null, until(row)), "."]];
   if (row.state === "due") return ["Queued, waiting for other runs to finish", attempt, because, "."];
   if (row.state === "scheduled") return ["Next run ", h("b", null, until(row)), attempt, because, "."];
   if ("handler" in row) return row.handler ? "Will not be retried." : "No handler is running or waiting for a retry.";
-  if (found.deleted && found.undeclared_finalizers.length) return "The deletion waits for an undeclared finalizer.";
   if (found.shared_queue) return "This controller uses a shared queue; run opkit queue to see its next run.";
   return "Idle until the object changes.";
 }

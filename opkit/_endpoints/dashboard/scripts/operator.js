@@ -1,12 +1,21 @@
 // Call the status API, and hold the latest overview.
 
-const known = { overview: null, skew: 0, silentSince: null };
+const known = { overview: null, skew: 0 };
 
 /** Report a rejected request, or one without a response (status 0). */
 class RequestError extends Error {
   constructor(status, message) {
     super(message);
     this.status = status;
+  }
+
+  get needsSignIn() {
+    return [401, 403, 429].includes(this.status);
+  }
+
+  /** Return whether the operator is unreachable. A proxy in between reports that with a status from 500. */
+  get isOutage() {
+    return this.status === 0 || this.status >= 500;
   }
 }
 
@@ -19,15 +28,14 @@ function api(path, query = {}) {
 async function get(url, headers = {}) {
   let response, body;
   try {
+    // A dead connection raises no error.
     response = await fetch(url, { headers, signal: AbortSignal.timeout(10_000) });
     // Treat a truncated response as no response.
     body = await response.text();
     if (response.ok) body = body && JSON.parse(body);
   } catch {
-    known.silentSince ??= Date.now();
     throw new RequestError(0, "the operator is not responding");
   }
-  known.silentSince = null;
   if (!response.ok) throw new RequestError(response.status, reasonIn(body) ?? `the server returned HTTP ${response.status}`);
   return body;
 }
@@ -41,11 +49,6 @@ function reasonIn(body) {
   }
 }
 
-/** Stamp each row with the time at which it was received. */
-function rows(found) {
-  return found.map((row) => ({ ...row, seen: Date.now() }));
-}
-
 function takeOverview(overview) {
   known.overview = overview;
   known.skew = Date.parse(overview.operator.time) - Date.now();
@@ -53,41 +56,4 @@ function takeOverview(overview) {
 
 function objectPath(row) {
   return [row.resource, row.namespace ?? "-", row.name].map(encodeURIComponent).join("/");
-}
-
-/**
- * Pass server-sent events to `take` while the tab is visible, and return a function that stops the stream.
- * A broken stream is reopened after `refresh`, which detects an expired session.
- */
-function follow(query, take, refresh) {
-  let stream, retry, ended = false;
-  const close = () => {
-    clearTimeout(retry);
-    stream?.close();
-  };
-  const open = () => {
-    close();
-    // The view may have changed during the refresh. Hidden tabs must not use up the six connections per host.
-    if (ended || document.hidden) return;
-    stream = new EventSource(`/api/v1/stream${query}`);
-    for (const name of ["overview", "decisions"]) {
-      stream.addEventListener(name, (event) => {
-        known.silentSince = null;
-        take(name, JSON.parse(event.data));
-      });
-    }
-    stream.onerror = () => {
-      close();
-      retry = setTimeout(again, 2000);
-    };
-  };
-  const again = () => refresh().then(open, open);
-  const turn = () => (document.hidden ? close() : again());
-  document.addEventListener("visibilitychange", turn);
-  open();
-  return () => {
-    ended = true;
-    document.removeEventListener("visibilitychange", turn);
-    close();
-  };
 }

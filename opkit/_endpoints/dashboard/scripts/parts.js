@@ -31,6 +31,12 @@ function objectsLink(text, query) {
   return h("a", { href: `#/objects?${new URLSearchParams(query)}` }, text);
 }
 
+/** Describe a `Ready` condition that is False. Its reason and its message may be empty. */
+function notReady({ reason, message }) {
+  if (!reason) return message || "No reason is given.";
+  return [h("span", { class: "strong" }, reason), message && `: ${message}`];
+}
+
 /** Describe when an object runs next. */
 function nextRun(row) {
   if (row.state === "running") return "running";
@@ -45,13 +51,13 @@ const LONG = 30;
 
 /** Return whether a run exceeds both LONG and ten times its controller's 99th percentile. */
 function isStuck(row) {
-  const others = known.overview?.controllers.find((one) => one.controller === row.controller);
+  const others = known.overview.controllers.find((one) => one.controller === row.controller);
   return row.state === "running" && since(row.since) > Math.max(LONG, 10 * (others?.p99 ?? Infinity));
 }
 
 /** Return whether this replica reconciles. A standby has no runs or failures to show. */
 function leads() {
-  return known.overview?.operator.phase !== "standby";
+  return known.overview.operator.phase !== "standby";
 }
 
 /** Return a watch's problem, or null. */
