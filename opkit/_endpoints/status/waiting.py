@@ -34,6 +34,8 @@ def deletion(controller: Controller, raw: Raw) -> str | None:
         return f"The deletion waits for the {name_finalizers(names)}, which this operator does not declare."
     if names := in_use_finalizers(raw):
         return f"The deletion waits for the {name_finalizers(names)}, because the object is in use."
+    if "foregroundDeletion" in finalizers(raw):
+        return "The deletion waits for the finalizer foregroundDeletion, until the object's dependents are gone."
     if names := list(finalizers(raw)):
         return f"The deletion waits for another controller's {name_finalizers(names)}."
     return "The deletion waits for Kubernetes, and for no finalizer."

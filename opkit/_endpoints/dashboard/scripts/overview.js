@@ -111,7 +111,7 @@ function way(one) {
     !one.varies && h("div", { class: "message" }, one.message),
     h("ul", null, one.objects.map((row) => h("li", { "data-key": row.uid },
       objectLink(row), h("span", { class: "hint" }, count(Math.max((row.attempt ?? 2) - 1, 1), "attempt")),
-      h("span", { class: "hint" }, "next run ", nextRun(row)),
+      h("span", { class: "hint" }, row.state !== "running" && "next run ", nextRun(row)),
       one.varies && h("div", { class: "message" }, row.message)))),
     more > 0 && h("div", null, objectsLink(`and ${more.toLocaleString("en")} more`,
       { controller: one.controller, state: "failing", way: one.id })));

@@ -8,6 +8,7 @@ import opkit
 from opkit._cli.explain import _text_lines
 from opkit._cli.status import status_sections
 from opkit._endpoints.status.query import Query
+from opkit._endpoints.status.state import OperatorStatus
 from opkit.settings import WatchStrategy
 from tests.unit.endpoints.status.conftest import WIDGETS
 
@@ -124,6 +125,28 @@ def test_a_status_of_another_shape_has_no_ready_condition(seen, odd):
     assert [call.outcome for call in status.op.calls()] == ["success"]
 
 
+def test_sharded_replicas_count_each_object_once_while_shards_move(replicas, queues):
+    settings = opkit.Settings()
+    settings.leader_election.mode, settings.leader_election.lease_name = "sharded", "widgets"
+    group = replicas(queues, n=1, settings=settings)
+
+    def counts():
+        group.advance(120)
+        running = [one for one in group if one.is_running]
+        tasks = [one.loop.create_task(OperatorStatus(one.operator).overview()) for one in running]
+        group.advance(1)
+        return [task.result()["totals"]["not_ready"] for task in tasks]
+
+    for number in range(20):
+        group.add("widgets", f"w{number}", spec={})
+    assert counts() == [20]
+    second = group.join()
+    shares = counts()
+    assert sum(shares) == 20 and min(shares) > 0
+    second.kill()
+    assert counts() == [20]
+
+
 def test_status_counts_the_objects_beyond_the_first_page(seen):
     status = seen()
     for number in range(230):
@@ -192,6 +215,17 @@ def test_a_waiting_deletion_names_its_cause(seen, dns, others, cause):
     assert totals(status)["terminating"] == 1
     assert explained(status)[1] == f"The deletion waits for {cause}."
     assert f"widgets.example.com default/a The deletion waits for {cause}." in summary(status)
+
+
+def test_a_foreground_deletion_waits_for_the_dependents(seen):
+    status = seen()
+    widget = status.op.add("widgets", "a")
+    owner = {"apiVersion": "example.com/v1", "kind": "Widget", "name": "a", "uid": status.op.get(widget).uid}
+    meta = {"name": "a", "finalizers": ["other.io/hold"], "ownerReferences": [{**owner, "blockOwnerDeletion": True}]}
+    status.op.add({"apiVersion": "v1", "kind": "ConfigMap", "metadata": meta})
+    status.op.delete(widget, propagation="foreground")
+    status.op.advance(1)
+    assert explained(status)[1].endswith("foregroundDeletion, until the object's dependents are gone.")
 
 
 @pytest.mark.usefixtures("cleanups")
