@@ -177,7 +177,8 @@ def delete(s):
             s.change(name, "BackingUp", backupClaim="other")
         kill(process)
     with s.operator():
-        eventually(lambda: s.log.read_text().count("requested a requeue") >= 2)
+        # The killed process still has the Lease.
+        eventually(lambda: s.log.read_text().count("requested a requeue") >= 2, 90)
         for job in s.items("jobs"):
             time.sleep(1)
             name = job["metadata"]["ownerReferences"][0]["name"]
