@@ -30,12 +30,12 @@ async def joined(sources: Sequence[Source], query: Query) -> Page:
     pages: list[Page] = []
     cursor = None
     for number in range(int(begin) if NUMBER.fullmatch(begin) else 0, len(sources)):
-        room = query.limit - len(rows)
+        remaining = query.limit - len(rows)
         # After the page is full, one more object shows whether another page follows.
-        page = await sources[number](copy.replace(query, limit=max(room, 1), after=after))
+        page = await sources[number](copy.replace(query, limit=max(remaining, 1), after=after))
         pages.append(page)
         after = ""
-        if cursor is None and room:
+        if cursor is None and remaining:
             rows += page["objects"]
             cursor = None if page["next"] is None else f"{number} {page['next']}"
         elif cursor is None and page["objects"]:
