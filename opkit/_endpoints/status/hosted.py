@@ -23,6 +23,7 @@ class HostedSnapshot:
         self.name = host.stats.name
         self.objects = host.objects.all if host.objects is not None else {}
         """The objects for which a handler was called, by UID."""
+        self.terminating = host.objects.terminating if host.objects is not None else set()
         self.active = host.objects.active() if host.objects is not None else []
         self.running = [identity(one.body) for one in self.active if one.calls()]
         self.scheduled = [identity(one.body) for one in self.active if one.retries()]
@@ -52,7 +53,7 @@ class HostedSnapshot:
             case ObjectState.FAILING:
                 return list(self.failing)
             case ObjectState.TERMINATING:
-                return [uid for uid, one in self.objects.items() if is_deleting(one.body)]
+                return list(self.terminating)
         return []
 
     def names(self) -> Iterator[tuple[str, str | None, str]]:

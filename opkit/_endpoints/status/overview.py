@@ -8,7 +8,7 @@ from typing import Any
 
 from opkit._core.config.settings import Role
 from opkit._endpoints.health import readiness
-from opkit._endpoints.status.controllers import ControllerSnapshot, ObjectState, snapshots
+from opkit._endpoints.status.controllers import ControllerSnapshot, snapshots
 from opkit._endpoints.status.hosted import HostedSnapshot
 from opkit._endpoints.status.recent import RecentCounters, RecentRates
 from opkit._leaderelection.leadership import Leadership
@@ -67,7 +67,7 @@ async def _totals(operator: Operator) -> dict[str, int]:
     terminating: list[Collection[str]] = [controller.terminating for controller in controllers]
     if (hosted := HostedSnapshot.of(operator)) is not None:
         failing.append(hosted.failing)
-        terminating.append(hosted.uids(ObjectState.TERMINATING))
+        terminating.append(hosted.terminating)
     return {
         "failing": await _count_distinct(failing),
         "not_ready": await _count_distinct([controller.not_ready for controller in controllers]),

@@ -9,7 +9,7 @@ from typing import Any
 import kopf
 
 from opkit._client.transport.kopf_adapter import Attempt, SubhandlersUnfinished
-from opkit._core.api.body import Raw, identity
+from opkit._core.api.body import Raw, identity, is_deleting
 from opkit._core.api.resource import Resource
 from opkit._core.counters import ControllerCounters
 from opkit._core.reconcile.report import Outcome, Report
@@ -85,6 +85,7 @@ class KopfObjects:
         clock: Clock,
     ) -> None:
         self.all: dict[str, KopfObject] = {}
+        self.terminating: set[str] = set()
         self._active: dict[str, KopfObject] = {}
         self._names = {one.name for one in handlers}
         self._changing = [one for one in handlers if one.kind in CHANGING]
@@ -108,6 +109,7 @@ class KopfObjects:
         body = event["object"]
         if (known := self.all.get(identity(body))) is not None:
             known.body = _reduced(body)
+            self._note_deletion(known)
         elif event["type"] is None:
             # Another operator may have stored the progress of a handler with the same ID.
             names = {one.name for one in self._changing if one.source.handler.selector.check(resource)}
@@ -134,6 +136,7 @@ class KopfObjects:
     def remove(self, body: Raw) -> None:
         self.all.pop(identity(body), None)
         self._active.pop(identity(body), None)
+        self.terminating.discard(identity(body))
 
     @contextlib.contextmanager
     def recording(self, attempt: Attempt) -> Iterator[None]:
@@ -183,7 +186,12 @@ class KopfObjects:
             if resource not in self._resources:
                 self._resources[resource] = own_resource(resource)
             known = self.all[identity(body)] = KopfObject(self._resources[resource], _reduced(body))
+            self._note_deletion(known)
         return known
+
+    def _note_deletion(self, one: KopfObject) -> None:
+        if is_deleting(one.body):
+            self.terminating.add(identity(one.body))
 
     def _update(self, one: KopfObject) -> None:
         if self.all.get(uid := identity(one.body)) is not one:

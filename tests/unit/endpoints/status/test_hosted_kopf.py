@@ -137,6 +137,21 @@ def test_a_blocked_deletion_is_measured(start):
     ]
 
 
+def test_an_object_counts_as_terminating_until_it_is_gone(start):
+    it = start(CREATE, "@kopf.on.delete(*THINGS)\nasync def release(**_): await asyncio.sleep(60)")
+
+    def terminating():
+        it.op.advance(2)
+        objects = it.request("objects", Query.parse({"state": "terminating"}))["objects"]
+        return it.request("overview")["totals"]["terminating"], [one["name"] for one in objects]
+
+    assert terminating() == (0, [])
+    it.op.delete(it.thing)
+    assert terminating() == (1, ["a"])
+    it.op.settle()
+    assert terminating() == (0, [])
+
+
 def test_a_retry_that_kopf_has_dropped_disappears(start):
     it = start("@kopf.on.create(*THINGS, field='spec.size', value=1)\ndef f(**_): raise OSError", size=1)
     it.op.modify(it.thing, {"spec": {"size": 2}})
