@@ -22,7 +22,10 @@ IDLE = 0.05
 
 Command = tuple[str, ...]
 
-OPERATORS = ("opkit", "kopf", "controller-runtime", "JOSDK")
+OPERATORS = ("opkit", "kopf", "controller-runtime", "JOSDK", "cloudcoil")
+
+# These get their own environment, so that opkit's does not depend on a peer's requirements.
+_CLOUDCOIL_PACKAGES = ("cloudcoil[kubernetes]==0.8.0", "uvloop")
 
 # Only `steady` has this peer. "controller-runtime" uses server-side apply.
 CREATE_OR_UPDATE = "controller-runtime CreateOrUpdate"
@@ -46,12 +49,21 @@ async def _java(folder: Path) -> Command:
     return ("java", quiet, "-cp", f"{output / 'classes'}:{output / 'lib'}/*", "com.example.Main")
 
 
-async def _build(peer: str, tool: str, *arguments: str) -> None:
+async def _cloudcoil(folder: Path) -> Command:
+    environment = folder / "cloudcoil"
+    python = str(environment / "bin" / "python")
+    await _build(".", sys.executable, "-m", "venv", str(environment))
+    await _build(".", python, "-m", "pip", "install", "-q", *_CLOUDCOIL_PACKAGES)
+    # With -E, it ignores the bytecode directory of the other peers, and uses what pip has compiled.
+    return (python, "-E", str(_PEERS / "cloudcoil_work.py"))
+
+
+async def _build(source: str, tool: str, *arguments: str) -> None:
     """Run a build tool in a peer's source directory. Raises `NotBuilt`."""
     if shutil.which(tool) is None:
         raise NotBuilt(f"there is no {tool}")
     process = await asyncio.create_subprocess_exec(
-        tool, *arguments, cwd=_PEERS / peer, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.STDOUT
+        tool, *arguments, cwd=_PEERS / source, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.STDOUT
     )
     try:
         output, _ = await asyncio.wait_for(process.communicate(), _TIMEOUT)
@@ -79,6 +91,8 @@ async def made(peer: str, folder: Path, row: str = "work") -> Command:
         return (*await _go(folder), f"{row}-create-or-update")
     if peer == "JOSDK":
         return (*await _java(folder), row)
+    if peer == "cloudcoil":
+        return await _cloudcoil(folder)
     return python_command(peer, row)
 
 
