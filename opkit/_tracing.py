@@ -29,7 +29,7 @@ Attributes = dict[str, Any]
 
 _API = "opentelemetry.trace"
 
-# HTTP client instrumentations skip a request if the context has this key.
+# HTTP client instrumentations skip a request if the context has this key. That of aiohttp needs 0.47b0 or newer.
 _SUPPRESS = "suppress_instrumentation"
 
 # `status` and `finalize` are subresources of a Namespace, and not resources in it.

@@ -101,7 +101,6 @@ class Scene:
         return self.requests() == before
 
 
-@pytest.mark.rule("7.24")
 class NoneChecks:
     @pytest.mark.parametrize("verb", ["sync", "create_only", "apply", "create", "replace"])
     def test_none_is_omitted_from_maps(self, scene, verb):

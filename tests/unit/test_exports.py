@@ -24,7 +24,6 @@ print([name for module in modules for name in module.__all__ if name not in dir(
 
 
 @pytest.mark.full(keep=2)
-@pytest.mark.rule("10.10")
 @pytest.mark.parametrize("module", ["opkit.filter", "opkit._registry.plan.compiler", "opkit._registry.plan.printing"])
 def test_import_loads_no_event_loop_client_or_test_tool(module):
     heavy = ["asyncio", "aiohttp", "kopf", "click", "pytest", "yaml", "kubernetes", "pykube", "pydantic", "re2", "cel"]

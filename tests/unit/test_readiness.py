@@ -5,8 +5,6 @@ import pytest
 
 import opkit
 
-pytestmark = pytest.mark.rule("13.20")
-
 READY = {"type": "Ready", "status": "True"}
 ON_DELETE = {"updateStrategy": {"type": "OnDelete"}}
 

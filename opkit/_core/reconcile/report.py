@@ -196,7 +196,7 @@ def failed_request(what: str, error: BaseException, *, finalizing: bool = False)
 
 
 class FieldsDropped(OpkitError):
-    """Report that the schema of a kind lacks fields that a handler has set (rule 7.40)."""
+    """Report that the schema of a kind lacks fields that a handler has set."""
 
     @classmethod
     def of(cls, resource: Resource, fields: Collection[str]) -> FieldsDropped:

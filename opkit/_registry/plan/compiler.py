@@ -60,7 +60,7 @@ from opkit.errors import Problem, RegistrationError
 
 
 def _with_chains(plans: Sequence[ResourcePlan], indirect: Sequence[Reference]) -> list[ResourcePlan]:
-    """Add the plans' `chained` references (rule 13.23). `indirect` are those of resources without a controller."""
+    """Add the plans' `chained` references. `indirect` are those of resources without a controller."""
     declared = [*(one for plan in plans for one in plan.references), *indirect]
     return [
         copy.replace(

@@ -1,4 +1,4 @@
-"""Choose the watches of objects that keep their finalizers after leaving a selector (rule 3.4)."""
+"""Choose the watches of objects that keep their finalizers after leaving a selector."""
 
 from collections.abc import Iterator, Sequence
 

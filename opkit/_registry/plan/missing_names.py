@@ -1,5 +1,5 @@
 """
-Find the names that an operator would write into a cluster, but that its author has not chosen (rule 13.21).
+Find the names that an operator would write into a cluster, but that its author has not chosen.
 
 Two operators would share a default name, and so remove each other's fields, children and finalizers.
 """

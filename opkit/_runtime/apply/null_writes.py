@@ -1,5 +1,5 @@
 """
-Choose the form in which a manifest with `None` is applied or replaced (rule 7.24).
+Choose the form in which a manifest with `None` is applied or replaced.
 
 Its unset fields are omitted. If the server rejects that, they are sent as nulls, which clear a field that a webhook
 objects to. A child that was created with nulls may need them too: in an immutable selector, each is an empty label.

@@ -6,7 +6,7 @@ objects), the generic filter, then the filter for the event type.
 
 After a user's filter has rejected a change, or the work queue has dropped it, later changes are compared with the last
 accepted body. An event filter that raises accepts the event, because an extra reconcile is cheap and a missed one is
-not. See rules 2.1 and 2.13 in the specification.
+not. See rule 2.13 in the specification.
 """
 
 import collections

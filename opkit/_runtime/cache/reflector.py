@@ -1,8 +1,8 @@
 """
 Keep one watch running, and pass its events to a callback in batches, with start and end markers around each list.
 
-The watch resumes from the last resource version if it can, and relists otherwise. Every failure is retried with backoff
-(see rule 1.8 in the specification). The states and their transitions are:
+The watch resumes from the last resource version if it can, and relists otherwise. Every failure is retried with
+backoff. The states and their transitions are:
 
     listing      (no version)  -> watching when the list is complete; -> waiting when it fails
     watching     (a version)   -> watching when the server ends it cleanly; -> waiting when it fails

@@ -1,5 +1,5 @@
 """
-Decide which objects of an owned resource no handler can see, so that the cache keeps only their metadata (rule 13.12).
+Decide which objects of an owned resource no handler can see, so that the cache keeps only their metadata.
 
 The decision depends only on the object, and not on whether its owner exists. So an object becomes related only through
 an event, which has its whole body.

@@ -1,8 +1,8 @@
 """
 Apply one controller's selector to the changes of a cache that several controllers may share.
 
-An object that starts to match counts as added, and one that stops matching as deleted (see rule 3.5 in
-the specification). The old and new bodies are compared, so this also works across a relist.
+An object that starts to match counts as added, and one that stops matching as deleted. The old and new bodies
+are compared, so this also works across a relist.
 """
 
 from collections.abc import Callable

@@ -1,4 +1,4 @@
-"""Remove the copied marks, finalizers and owner references that would block or cause a deletion (rule 7.38)."""
+"""Remove the copied marks, finalizers and owner references that would block or cause a deletion."""
 
 import dataclasses
 import functools

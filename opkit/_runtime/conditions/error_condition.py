@@ -1,5 +1,5 @@
 """
-Decide how a finished reconcile changes the condition that `error_condition=` names (rules 17.10 and 17.11).
+Decide how a finished reconcile changes the condition that `error_condition=` names.
 
 opkit recognizes its errors by their reason, so any process can clear them. `error_edit.py` collects the facts, and
 carries out the action.

@@ -1,5 +1,5 @@
 """
-Track which controller of a kind has reported which error condition, and which reports health (rules 17.10, 17.14).
+Track which controller of a kind has reported which error condition, and which reports health.
 
 If several controllers name the same condition, its message has one `controller: error` line for each that is failing.
 """

@@ -1,5 +1,5 @@
 """
-Decide what `Ready`, `Reconciling` and `Stalled` say after a reconcile of a kind with `health=True` (rule 17.13).
+Decide what `Ready`, `Reconciling` and `Stalled` say after a reconcile of a kind with `health=True`.
 
 `Ready` is always present, because kstatus takes an object without it for healthy. It is True only if neither of the
 others is, because `kubectl wait` reads only `Ready`. `health_edit.py` collects the facts, and writes the result.

@@ -1,4 +1,4 @@
-"""Collect the facts for `health_conditions.py`, and build the conditions that it chooses (rule 17.13)."""
+"""Collect the facts for `health_conditions.py`, and build the conditions that it chooses."""
 
 import contextlib
 

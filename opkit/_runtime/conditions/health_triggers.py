@@ -1,4 +1,4 @@
-"""Find the updates after which an object's health is wrong until a handler runs (rule 17.15)."""
+"""Find the updates after which an object's health is wrong until a handler runs."""
 
 from opkit._core.api.body import Raw, is_deleting, metadata
 from opkit._core.api.conditions import stored

@@ -1,4 +1,4 @@
-"""Warn about a run that has lasted for minutes, and say where it waits (rule 6.11)."""
+"""Warn about a run that has lasted for minutes, and say where it waits."""
 
 import asyncio
 from collections.abc import Sequence

@@ -1,5 +1,5 @@
 """
-Derive the dynamic kinds of one controller from its cached objects (rules 13.36 to 13.39).
+Derive the dynamic kinds of one controller from its cached objects.
 
 So a standby, another shard or a restarted process watches the same kinds without being told. A run can only ask for a
 kind in advance, or keep it from expiring.

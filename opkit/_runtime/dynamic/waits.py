@@ -1,4 +1,4 @@
-"""Let the objects that need a dynamic kind wait for its list, or fail, without affecting the others (rule 13.39)."""
+"""Let the objects that need a dynamic kind wait for its list, or fail, without affecting the others."""
 
 import asyncio
 import math

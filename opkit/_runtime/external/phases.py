@@ -1,5 +1,5 @@
 """
-Decide what an object's record says about its external resource, without I/O (rules 24.2, 24.9, 24.10 and 24.13).
+Decide what an object's record says about its external resource, without I/O (rules 24.2, 24.9 and 24.10).
 
 Only the status gives an object an ID. The record can make the object wait, or keep it from deleting the resource.
 docs/reference/external-services.md shows the phases and their transitions.

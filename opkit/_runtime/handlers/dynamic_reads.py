@@ -1,4 +1,4 @@
-"""Decide whether a handler's reads, and then its reconcile, fail because of a dynamic kind (rule 13.39)."""
+"""Decide whether a handler's reads, and then its reconcile, fail because of a dynamic kind."""
 
 from collections.abc import Callable
 
@@ -17,7 +17,7 @@ logger = get_logger("opkit.secondary")
 _MAX_REMEMBERED = 1000
 
 Replay = Callable[[list[ObjectReader]], None]
-"""A function that records an earlier read for these readers, so that a child that it has missed gets a run (13.4)."""
+"""A function that records an earlier read for these readers, so that a child that it has missed gets a run."""
 
 
 def check_read(

@@ -1,4 +1,4 @@
-"""Define the `external` argument of handlers (rules 24.1 to 24.15)."""
+"""Define the `external` argument of handlers (rules 24.2 to 24.15)."""
 
 import asyncio
 import datetime

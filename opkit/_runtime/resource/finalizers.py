@@ -7,8 +7,7 @@ Attach finalizers before a reconcile, and remove them during deletion.
 
 Finalizers are never attached to an object that is being deleted, and those of other controllers are never changed. A
 conflict during removal does not repeat the cleanup, and a shutdown does not interrupt a removal. A crash between a
-cleanup and its removal does repeat it, so cleanups must be idempotent. See rules 8.2, 8.5 and 8.6 in
-the specification.
+cleanup and its removal does repeat it, so cleanups must be idempotent. See rule 8.6 in the specification.
 
 A terminating object that has kopf's finalizer *inherits* the declared finalizers that it never got: their handlers run
 as if they were attached, and an annotation records their success.

@@ -1,8 +1,4 @@
-"""
-Decide which objects of a resource this operator handles: by selector, by shard, and by who attached their finalizers.
-
-See rules 3.5 and 8.11 in the specification.
-"""
+"""Decide which objects of a resource this operator handles: by selector, shard, and who attached their finalizers."""
 
 import dataclasses
 from collections.abc import Collection, Sequence

@@ -1,5 +1,5 @@
 """
-Tell an edit of an object without a generation from a status update or a heartbeat (rule 6.4).
+Tell an edit of an object without a generation from a status update or a heartbeat.
 
 An edit may correct what makes the object fail, so it interrupts the backoff.
 """

@@ -1,5 +1,5 @@
 """
-Decide whether a reconcile is followed by another, because it created a child that it had found absent (rule 13.4).
+Decide whether a reconcile is followed by another, because it created a child that it had found absent.
 
 A run's own writes trigger nothing, so a handler that takes one step in each run would otherwise wait for the resync.
 """

@@ -1,4 +1,4 @@
-"""Keep the reconciles of each object a minimum time apart (rule 6.17)."""
+"""Keep the reconciles of each object a minimum time apart."""
 
 import collections
 from collections.abc import Callable

@@ -1,4 +1,4 @@
-"""Reconcile a kind's owners, and the objects whose handlers found it missing, once its CRD is installed (rule 13.6)."""
+"""Reconcile a kind's owners, and the objects whose handlers found it missing, once its CRD is installed."""
 
 from collections.abc import Iterable
 

@@ -1,5 +1,5 @@
 """
-Compute the start times of the handler calls that share a rate limit (rules 6.14 and 6.15).
+Compute the start times of the handler calls that share a rate limit.
 
 After a pause, objects take turns at an interval, and a refused object goes to the back. Each refusal lengthens the
 interval, and each accepted call shortens it. First calls and repeated calls have separate intervals, so that objects

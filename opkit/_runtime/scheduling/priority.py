@@ -1,4 +1,4 @@
-"""Decide which reconciles of a list or a failover can wait at low priority (rule 4.11)."""
+"""Decide which reconciles of a list or a failover can wait at low priority."""
 
 from opkit._core.api.body import Raw
 from opkit._core.api.resource import TrackedResource

@@ -1,8 +1,7 @@
 """
 Compute the retry, requeue or resync that follows a finished reconcile, delete handler call or finalizer removal.
 
-The caller passes in the time and the random generator, so the policy is deterministic. See rules 6.2 and 6.3 in
-the specification.
+The caller passes in the time and the random generator, so the policy is deterministic.
 """
 
 import dataclasses

@@ -1,4 +1,4 @@
-"""Track the objects whose handlers got `NotSynced`, so that a list wakes only those that it helps (rule 13.6)."""
+"""Track the objects whose handlers got `NotSynced`, so that a list wakes only those that it helps."""
 
 from typing import NamedTuple
 

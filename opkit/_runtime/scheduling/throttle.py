@@ -1,5 +1,5 @@
 """
-Delay a controller's handler calls after one has raised `opkit.Throttled` (rules 6.14 to 6.16).
+Delay a controller's handler calls after one has raised `opkit.Throttled`.
 
 Each throttle key has a `Pacer`. A waiting object gets a due time from it and returns to its work queue, whichever kind
 of queue that is.

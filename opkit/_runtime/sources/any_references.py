@@ -1,4 +1,4 @@
-"""Index what a function in `@opkit.references("*")` returns, and show each kind's part to its watch (rule 13.38)."""
+"""Index what a function in `@opkit.references("*")` returns, and show each kind's part to its watch."""
 
 import dataclasses
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping

@@ -2,7 +2,7 @@
 Trigger reconciles of primary objects when their secondary objects change.
 
 A change triggers the primary objects of both its old and its new body, as a `Relation` finds them. Secondary resources
-have their own filters, and no default filters (see rule 2.18 in the specification).
+have their own filters, and no default filters.
 """
 
 from collections.abc import Callable, Collection

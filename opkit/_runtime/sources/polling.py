@@ -6,7 +6,7 @@ the baseline that later values are compared with. If that poll starts more than 
 may include an external change, so it is compared with the value from before the reconcile.
 
 A failing poll backs off without affecting other objects. Event filters don't apply to polled values, and a standby
-replica does not poll. See rule 12.2 in the specification.
+replica does not poll.
 """
 
 import asyncio

@@ -148,7 +148,7 @@ class SecondaryReader:
         return self._overlay.merge(found, children.detached_keys(owner, lookup), lookup)
 
     def check_allowed(self, primary: Raw, namespace: str | None, name: str | None) -> None:
-        """Raise `PermanentError` if a read asks for the target of a refused reference (rule 13.38)."""
+        """Raise `PermanentError` if a read asks for the target of a refused reference."""
         if self._referenced is not None:
             self._referenced.check_allowed(primary, namespace, name)
 

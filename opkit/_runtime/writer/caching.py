@@ -36,7 +36,7 @@ class WatchedResource(Protocol):
         """Return the newest body with this name from each of the resource's metadata-only caches."""
 
     def unrelated_body(self, name: str, namespace: str | None) -> Raw | None:
-        """Return the metadata of an object that no cache has whole, because it is no child (rule 13.12)."""
+        """Return the metadata of an object that no cache has whole, because it is no child."""
 
     def begin_write(self, name: str, namespace: str | None) -> None: ...
 

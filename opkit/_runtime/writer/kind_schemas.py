@@ -1,8 +1,8 @@
 """
 Compare a write with the schema of its kind: which `None` values are unset fields, and which fields the server drops.
 
-A manifest's `None` values are omitted, unless null is a value there (rule 7.24). Where the server publishes no schema,
-they are sent until it rejects them. A response alone can't show a dropped field (rule 7.40): a built-in kind omits
+A manifest's `None` values are omitted, unless null is a value there. Where the server publishes no schema,
+they are sent until it rejects them. A response alone can't show a dropped field: a built-in kind omits
 empty values, and an admission webhook may remove a field on purpose.
 
 The OpenAPI schemas need no RBAC rule. `_kubemodel` is imported lazily, so that it does not delay startup.

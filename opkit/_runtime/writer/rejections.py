@@ -1,4 +1,4 @@
-"""Read which fields a rejection is about, and report a body that the server can't parse as `Invalid` (rule 7.14)."""
+"""Read which fields a rejection is about, and report a body that the server can't parse as `Invalid`."""
 
 import re
 

@@ -1,8 +1,8 @@
 """
 Send the API writes of opkit and of handlers.
 
-A merge patch or an apply that would not change the cached body is skipped (see rules 7.4 and 7.25 in
-the specification). `caching.py` gives each response to the caches.
+A merge patch or an apply that would not change the cached body is skipped (rule 7.25).
+`caching.py` gives each response to the caches.
 """
 
 import asyncio
@@ -364,7 +364,7 @@ class Writer:
 
     async def read_if_unrelated(self, resource: Resource, name: str, namespace: str | None) -> None:
         """
-        Before a write, cache the whole of an object that is no child (rule 13.12).
+        Before a write, cache the whole of an object that is no child.
 
         Only that shows whether a patch can be skipped, and whether a response has another client's change too.
         """

@@ -159,7 +159,6 @@ def test_errors_for_secrets_are_redacted():
     assert error.status == 422 and "<redacted>" in str(error) and "c3dvcmRmaXNo" not in str(vars(error))
 
 
-@pytest.mark.rule("20.2")
 def test_a_rejected_write_is_sent_again_after_an_async_login():
     async def main():
         async with ScriptedServer() as server:
@@ -214,7 +213,6 @@ def test_the_loop_runs_while_credentials_are_reloaded(tmp_path, monkeypatch):
     assert run(main()) == ["Bearer second"]
 
 
-@pytest.mark.rule("20.2")
 def test_rotated_credentials_are_used_and_leave_a_watch_open(tmp_path):
     authority = certificate("kubernetes")
     serving = certificate("api", authority, LOOPBACK)
@@ -337,7 +335,6 @@ def test_the_injector_passes_a_substitute(event_injector, mocker):
     assert seen == [mocker.sentinel.client]
 
 
-@pytest.mark.rule("7.24")
 def test_models_of_the_library_work_as_bodies(event_injector):
     V1ConfigMap, V1ObjectMeta = lib.client.V1ConfigMap, lib.client.V1ObjectMeta
     registry = opkit.Registry()

@@ -2,7 +2,6 @@
 
 from urllib.parse import parse_qs, urlsplit
 
-import pytest
 from playwright.sync_api import expect
 
 from tests.e2e.dashboard.shop import REFUSED, WAITING, opened
@@ -120,7 +119,6 @@ def test_filter_controls_follow_navigation_and_search(page, shop):
     expect(name).to_have_value("calendar")
 
 
-@pytest.mark.rule("2.19")
 def test_a_failing_object_that_is_paused_is_shown_as_paused(page, tmp_path):
     with opened(tmp_path) as shop:
         shop.change(REFUSED, {"spec": {"paused": True}})

@@ -10,8 +10,6 @@ from tests.e2e.dashboard.shop import REFUSED, SILENT
 from tests.integration.cli.test_dev import CONFIG_MAPS, Developing
 from tests.support.fault_proxy import FaultProxy
 
-pytestmark = pytest.mark.rule("16.11")
-
 
 def phase(page):
     return page.locator("#top .tag")

@@ -2,7 +2,6 @@
 
 import contextlib
 
-import pytest
 from playwright.sync_api import expect
 
 from tests.e2e.dashboard.shop import address_of
@@ -10,8 +9,6 @@ from tests.e2e.kube.conftest import process
 from tests.e2e.kube.test_reviews import RBAC, allow, token_of
 from tests.support.client import Api, eventually, unique
 from tests.support.tokens import replace_token
-
-pytestmark = pytest.mark.rule("16.5")
 
 HANDLERS = """
 import opkit

@@ -79,7 +79,6 @@ def answer_otherwise(page, change):
     page.route("**/api/v1/**", answer)
 
 
-@pytest.mark.rule("16.11")
 @pytest.mark.parametrize("view", VIEWS)
 def test_markup_in_responses_is_rendered_as_text(page, shop, expect, view):
     answer_otherwise(page, spoilt)

@@ -10,8 +10,6 @@ from tests.support.drift_cases import deployment
 
 from .conftest import GROUP
 
-pytestmark = pytest.mark.rule("7.41")
-
 THINGS = (GROUP, "v1", "things")
 
 

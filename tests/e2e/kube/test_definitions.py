@@ -118,7 +118,6 @@ def test_new_crd_version_takes_over_without_lost_or_repeated_runs(running, regis
     assert runs == [("v1", 1, False), ("v1", 2, False), ("v2", 3, False)]
 
 
-@pytest.mark.rule("14.4")
 def test_controllers_of_two_versions_share_the_object_lock(running, registry, defined):
     one = defined(version("v1", storage=True), version("v2"))
     rows, busy = [], set()

@@ -81,7 +81,7 @@ def test_a_cleanup_waits_for_users_but_not_for_a_child_that_it_deletes(site, pro
     assert (scenario.cleaned, scenario.children.exists("child")) == ([("red", "used")], False)
 
 
-@pytest.mark.rule("8.11", "8.12")
+@pytest.mark.rule("8.12")
 def test_the_last_installation_cleans_up_an_unselected_object(site, propagation):
     scenario = Scenario(*site)
     things = scenario.things
@@ -117,7 +117,6 @@ def test_the_finalizer_and_the_anchor_come_and_go_with_the_child(site, propagati
     assert scenario.children.exists("child") == (propagation == "Orphan")
 
 
-@pytest.mark.rule("7.21")
 def test_a_pod_is_deleted_with_a_grace_period_and_a_version(site, propagation):
     scenario = Scenario(*site)
     registry = opkit.Registry()

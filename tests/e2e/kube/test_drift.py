@@ -112,7 +112,6 @@ def test_dropped_fields_leave_a_created_child(api, things, registry, running, cr
     assert errors(operator) == []
 
 
-@pytest.mark.rule("13.22")
 def test_a_crd_and_its_objects_are_synced_in_one_run(api, namespace, running):
     registry, plural = opkit.Registry(), unique("parts").replace("-", "")
     crd = definition(plural, plural.capitalize())

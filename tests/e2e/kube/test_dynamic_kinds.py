@@ -297,7 +297,6 @@ def test_an_owner_is_reconciled_once_a_missing_crd_is_installed(tenant):
 
 
 @pytest.mark.full
-@pytest.mark.rule("13.38")
 def test_a_target_ref_is_followed_to_each_kind(tenant):
     pointer = manifest("example.com/v1", "Pointer", "a", spec={})
     path = tenant.path(pointer)

@@ -50,8 +50,6 @@ def ready(things):
     return next((one for one in found if one["type"] == "Ready"), {})
 
 
-@pytest.mark.rule("17.10")
-@pytest.mark.rule("17.11")
 @pytest.mark.parametrize("subresource", [True, False], ids=["subresource", "no-subresource"])
 @pytest.mark.full(keep=1)
 def test_failures_are_reported_and_a_restarted_operator_clears_them(define, registry, running, subresource):
@@ -82,7 +80,6 @@ def test_failures_are_reported_and_a_restarted_operator_clears_them(define, regi
         eventually(lambda: things.get("a")["status"] == {"size": 1, "conditions": [OTHER]}, 20)
 
 
-@pytest.mark.rule("17.10")
 def test_pruned_condition_is_written_only_once(define, registry, running, caplog):
     things = define({})
 
@@ -97,7 +94,6 @@ def test_pruned_condition_is_written_only_once(define, registry, running, caplog
     assert sum("drops status.conditions" in record.getMessage() for record in caplog.records) == 1
 
 
-@pytest.mark.rule("7.40")
 @pytest.mark.parametrize("subresource", [True, False])
 def test_a_dropped_field_is_reported_without_a_retry(define, registry, running, subresource):
     conditions = {"type": "array", "items": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}

@@ -41,7 +41,6 @@ def events(things, group="api/v1", namespace=None):
     return things.api.get(f"/{group}/namespaces/{namespace or things.namespace}/events").ok(200)["items"]
 
 
-@pytest.mark.rule("17.4")
 @pytest.mark.full
 def test_an_operator_name_and_a_reason_may_have_spaces(kube, things, registry):
     @opkit.startup(registry=registry)
@@ -62,7 +61,6 @@ def test_an_operator_name_and_a_reason_may_have_spaces(kube, things, registry):
     assert event["reportingComponent"] == "shop-operator"
 
 
-@pytest.mark.rule("17.1")
 @pytest.mark.full
 def test_ten_thousand_identical_events_take_at_most_two_writes(kube, things, registry, kubectl):
     """After shutdown, both Event APIs and kubectl show the exact count."""

@@ -140,7 +140,7 @@ def test_a_finalizers_job_is_neither_collected_early_nor_left_behind(site, regis
     assert len(started - interrupted) == 1
 
 
-@pytest.mark.rule("7.38", "7.39")
+@pytest.mark.rule("7.39")
 def test_kept_children_survive_kubectl_prune_and_their_paused_owner(site, registry):
     server, api = site
     namespace = unique("test")
@@ -215,7 +215,6 @@ def test_a_kept_child_without_managed_fields_keeps_another_clients_owner(site, r
     assert owners() == [theirs]
 
 
-@pytest.mark.rule("7.38")
 @pytest.mark.parametrize("verb", ["sync", "apply"])
 def test_a_claim_keeps_its_protection_when_it_loses_its_owners_finalizer(site, registry, verb):
     server, api = site

@@ -79,7 +79,6 @@ def test_bodies_are_serialized_alike(on_both):
     assert real == simulated
 
 
-@pytest.mark.rule("7.19")
 def test_an_eviction_deletes_the_pod_and_then_finds_none(on_both):
     def evict(cluster):
         cluster.apply({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "default"}})

@@ -98,7 +98,6 @@ def test_changes_during_a_run_are_coalesced_into_one_run(running, registry, thin
     assert seen == [0, 20]
 
 
-@pytest.mark.rule("5.2")
 def test_runs_of_an_object_never_overlap_and_respect_the_limit(running, registry, things):
     active, most, overlaps = set(), [0], []
 

@@ -57,7 +57,6 @@ def refused(kube, api, namespace):
     return refused
 
 
-@pytest.mark.rule("20.6")
 def test_apply_without_create_permission_names_the_missing_verb(refused, namespace):
     """Older servers do not say which verb is missing."""
     body = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "shop"}}

@@ -41,7 +41,6 @@ def allow(api, namespace, account, role):
     ).ok(201)
 
 
-@pytest.mark.rule("16.5")
 def test_api_server_authorizes_access_to_the_status_api(kube, api, namespace, caplog):
     """Reviews work on a standby, and a missing permission to create them is logged."""
     operator, viewer, stranger = (token_of(api, namespace, name) for name in ("operator", "viewer", "stranger"))

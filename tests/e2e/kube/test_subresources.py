@@ -69,7 +69,6 @@ def add_pod(cluster):
     return cluster.create(client.V1Pod(metadata=WEB, spec=POD))
 
 
-@pytest.mark.rule("7.21", "7.22", "7.24")
 def test_scale(in_handler):
     def check(cluster, body):
         labels = {"app": "web"}
@@ -92,7 +91,6 @@ def test_scale(in_handler):
     in_handler(check)
 
 
-@pytest.mark.rule("7.21", "7.22", "7.23")
 def test_logs_binding_and_eviction(in_handler):
     def check(cluster, body):
         add_pod(cluster)
@@ -116,7 +114,6 @@ def test_logs_binding_and_eviction(in_handler):
     in_handler(check)
 
 
-@pytest.mark.rule("7.21", "7.22", "7.24")
 def test_token(in_handler):
     def check(cluster, body):
         cluster.create(pykube.ServiceAccount(None, {"metadata": {"name": "web"}}))
@@ -128,7 +125,6 @@ def test_token(in_handler):
     in_handler(check)
 
 
-@pytest.mark.rule("7.22")
 @pytest.mark.kube_version(">=1.33")
 def test_resize_and_ephemeral_containers(in_handler):
     def check(cluster, body):
@@ -143,7 +139,6 @@ def test_resize_and_ephemeral_containers(in_handler):
     in_handler(check)
 
 
-@pytest.mark.rule("7.22")
 def test_a_handler_scales_its_own_custom_object(api, namespace, registry, running):
     crd = definition("pools", "Pool")
     paths = {"specReplicasPath": ".spec.size", "statusReplicasPath": ".status.size"}

@@ -17,7 +17,7 @@ def manifest(kind, name, **fields):
     return {"apiVersion": "v1", "kind": kind, "metadata": {"name": name, "labels": LABELS}, **fields}
 
 
-@pytest.mark.rule("13.13", "13.15")
+@pytest.mark.rule("13.15")
 @pytest.mark.parametrize("options", [{}, {"label_selector": LABELS}, {"metadata_only": True}], ids=str)
 def test_children_are_kept_and_pruned_through_a_restart(api, things, registry, running, options):
     root = f"/api/v1/namespaces/{things.namespace}"
@@ -72,7 +72,7 @@ def test_a_stored_body_is_not_created_again(api, things, registry, running):
     assert api.get(f"/api/v1/namespaces/{things.namespace}/secrets/password").status == 404
 
 
-@pytest.mark.rule("13.10", "13.12")
+@pytest.mark.rule("13.12")
 @pytest.mark.parametrize("options", [{"field_selector": "type=Opaque"}, {"metadata_only": True}], ids=str)
 @pytest.mark.full(keep=1)
 def test_a_referenced_secret_reconciles_its_referrers(api, things, registry, running, options):

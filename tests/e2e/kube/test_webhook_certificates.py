@@ -147,7 +147,6 @@ def grant(api, group, resources, verbs, name=None):
     api.post(f"{RBAC}/clusterrolebindings", {"metadata": meta, **binding}).ok(201)
 
 
-@pytest.mark.rule("23.15")
 def test_two_replicas_rotate_generated_certificates_without_a_failed_request(module_kube, api, folder):
     # Each write goes through both replicas: one mutates, and the other validates.
     ports = free_port(), free_port()

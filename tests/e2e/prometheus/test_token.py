@@ -18,8 +18,6 @@ from tests.support.internals import free_port, permissive_crd
 
 from . import prometheus
 
-pytestmark = pytest.mark.rule("16.13")
-
 
 @pytest.fixture(scope="module")
 def site(module_kube):

@@ -46,7 +46,6 @@ def url(request, tmp_path):
             yield server.url
 
 
-@pytest.mark.rule("19.9")
 def test_delays_and_claim_expiry_ignore_the_workers_clock(url):
 
     async def follow():

@@ -12,7 +12,6 @@ from tests.e2e.shared_queue.redis_server import redis_server
 
 __all__ = ["site"]
 
-pytestmark = pytest.mark.rule("19.13")
 
 HANDLERS = """
 import os

@@ -74,7 +74,6 @@ async def another_identity(client, before):
 class TestFailures(PostgresSuite):
     """Test what clients see when the server fails."""
 
-    @pytest.mark.rule("19.2")
     @two_clients
     async def test_restart_keeps_entries_and_claims_and_wakes_waiters(self, one, other):
         await one.put([entry("a", -1.0), entry("b")])

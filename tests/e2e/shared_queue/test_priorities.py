@@ -4,7 +4,6 @@ import asyncio
 import contextlib
 
 import aiohttp
-import pytest
 
 import opkit
 from opkit.shared_queue import from_url
@@ -22,7 +21,6 @@ async def create(cluster, names):
                 response.raise_for_status()
 
 
-@pytest.mark.rule("19.10")
 def test_changes_go_first_and_listed_objects_get_every_fifth_run(url, monkeypatch):
     registry, settings = opkit.Registry(), opkit.Settings()
     settings.parallel.limit = 1

@@ -134,7 +134,6 @@ def judged(api, path, spec):
 GOOD = {"title": "shop", "nothing": None}
 
 
-@pytest.mark.rule("18.1")
 def test_server_defaults_match_the_model(api, typeds):
     stored = judged(api, typeds, GOOD).ok(201)["spec"]
     assert stored == {
@@ -157,7 +156,6 @@ def test_server_defaults_match_the_model(api, typeds):
     assert Spec(**stored) == Spec(**GOOD)
 
 
-@pytest.mark.rule("18.1")
 @pytest.mark.parametrize(
     "fields",
     [
@@ -176,7 +174,6 @@ def test_server_accepts_what_the_model_accepts(api, typeds, fields):
     judged(api, typeds, {**GOOD, **fields}).ok(201)
 
 
-@pytest.mark.rule("18.1")
 @pytest.mark.parametrize(
     "fields",
     [

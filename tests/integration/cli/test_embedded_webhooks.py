@@ -16,7 +16,6 @@ from tests.support.client import Api, eventually
 
 __all__ = ["develop"]
 
-pytestmark = pytest.mark.rule("23.11")
 
 WEBHOOKS = """
 import opkit

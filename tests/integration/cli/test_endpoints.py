@@ -89,7 +89,6 @@ def replica(folder, environment, options):
     assert "Traceback" not in log.read_text()
 
 
-@pytest.mark.rule("16.3")
 @pytest.mark.parametrize("mode", MODES)
 @pytest.mark.full(keep=2)
 def test_every_endpoint_responds(tmp_path, mode):
@@ -118,7 +117,6 @@ def test_every_endpoint_responds(tmp_path, mode):
             assert triggered in ((404,) if "work" in options else (202, 503))
 
 
-@pytest.mark.rule("16.13")
 @pytest.mark.parametrize("mode", ["processes", pytest.param("leader and standby", marks=pytest.mark.full)])
 def test_the_metrics_token_protects_only_the_metrics(tmp_path, mode):
     (tmp_path / "handlers.py").write_text(HANDLERS)

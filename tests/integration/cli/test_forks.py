@@ -96,7 +96,6 @@ def outcome(folder, source):
     return said
 
 
-@pytest.mark.rule("10.11")
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("loop", ["usual", "asyncio"])
 @pytest.mark.full(keep=2)
@@ -185,7 +184,6 @@ def go(name):
 """
 
 
-@pytest.mark.rule("10.11")
 @pytest.mark.parametrize("function", ["def", "async def"])
 @pytest.mark.full(keep=1)
 def test_forked_child_exits_when_its_handler_returns_or_raises(tmp_path, function):
@@ -196,7 +194,6 @@ def test_forked_child_exits_when_its_handler_returns_or_raises(tmp_path, functio
     assert said.count("RESULT") == 1 and "go failed" not in said and said.count("go succeeded") == 1
 
 
-@pytest.mark.rule("10.11")
 @pytest.mark.parametrize(("function", "wait"), [("def", ""), ("async def", "await")])
 @pytest.mark.full
 def test_forked_child_exits_in_startup_and_poll_handlers(tmp_path, function, wait):

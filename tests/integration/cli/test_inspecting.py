@@ -13,8 +13,6 @@ from opkit.testing import EmbeddedCluster
 
 HANDLERS = "\nimport opkit\n@opkit.reconcile('v1', 'configmaps')\ndef keep(body): ...\n"
 
-pytestmark = pytest.mark.rule("10.16")
-
 
 @pytest.fixture
 def opkit(tmp_path):

@@ -64,7 +64,6 @@ def said(tmp_path):
     return run
 
 
-@pytest.mark.rule("16.10")
 @pytest.mark.parametrize(
     "where",
     [
@@ -83,7 +82,6 @@ def test_each_line_is_logged_once_however_logging_is_configured(said, where):
     assert text.count("WORDS") == 1 and text.count("go failed (attempt 1): ValueError: boom") == 1
 
 
-@pytest.mark.rule("16.10")
 def test_handler_and_opkit_lines_share_the_run_fields(said):
     lines = [json.loads(line) for line in said(options=["--log-format", "json"]).splitlines() if line[:1] == "{"]
     own, failed, *_ = (line for line in lines if "object" in line)

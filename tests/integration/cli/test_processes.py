@@ -136,7 +136,6 @@ def get(url, method="GET", **headers):
             return error.code, error.read().decode()
 
 
-@pytest.mark.rule("10.12")
 def test_processes_share_objects_and_endpoints_and_are_restarted(tmp_path):
     (tmp_path / "token").write_text("t")
     (tmp_path / "objects.yaml").write_text("\n---\n".join(map(json.dumps, manifests(20))))
@@ -225,7 +224,6 @@ def test_second_signal_stops_all_processes_immediately(tmp_path, cluster, api):
     api.delete(f"{CONFIGMAPS}/slow").ok(200)
 
 
-@pytest.mark.rule("10.12")
 def test_workers_exit_when_the_supervisor_is_killed(tmp_path, cluster):
     with running(tmp_path, cluster.kubeconfig) as group:
         children = group.working()
@@ -241,7 +239,6 @@ def _is_running(pid):
         return False
 
 
-@pytest.mark.rule("10.12")
 @pytest.mark.full
 def test_registration_error_is_printed_once_and_exits_with_1(tmp_path, cluster):
     handlers = "import opkit\n@opkit.reconcile('pods')\ndef f(old): pass\n"
@@ -250,7 +247,6 @@ def test_registration_error_is_printed_once_and_exits_with_1(tmp_path, cluster):
         assert [line for line in group.lines if line.strip()] == group.said("handlers.py:")
 
 
-@pytest.mark.rule("10.12")
 @pytest.mark.full
 def test_rejected_credentials_stop_all_processes(tmp_path, cluster):
     """A restart would be rejected too."""

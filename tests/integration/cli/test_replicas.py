@@ -60,7 +60,6 @@ def test_the_lease_is_not_released_while_a_function_runs_in_a_thread(site):
     assert site.moment(standby, "a begins") > ended
 
 
-@pytest.mark.rule("11.14")
 @pytest.mark.full
 def test_a_handler_that_blocks_the_loop_keeps_the_lease(site):
     """Another thread renews the Lease."""
@@ -70,7 +69,6 @@ def test_a_handler_that_blocks_the_loop_keeps_the_lease(site):
     assert site.holder() == leader.name and leader.process.poll() is None
 
 
-@pytest.mark.rule("11.14")
 @pytest.mark.full
 def test_stalled_event_loop_exits_before_the_standby_takes_over(site):
     site.add_task("a", "blocks", 60)

@@ -109,7 +109,6 @@ def kubeconfig_for(folder, server, token="wrong"):
     return path
 
 
-@pytest.mark.rule("16.5")
 @pytest.mark.parametrize(
     ("arguments", "expected"),
     [
@@ -180,7 +179,6 @@ def test_unreadable_kubeconfig_is_reported_with_its_path(folder, content):
     assert len(result.stderr.strip().splitlines()) == 1
 
 
-@pytest.mark.rule("10.4")
 def test_unreachable_server_is_logged_once_and_retried(folder):
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
@@ -322,7 +320,6 @@ SLOW = textwrap.dedent(
 )
 
 
-@pytest.mark.rule("10.5")
 @pytest.mark.parametrize(
     ("grace", "handler", "expected"),
     [
@@ -367,7 +364,6 @@ def test_first_signal_shuts_down_gracefully(folder, grace, handler, expected):
         assert text in said
 
 
-@pytest.mark.rule("10.9")
 def test_second_signal_exits_without_running_shutdown_handlers(folder):
     handler = "async def reconcile(name):\n    print('in', flush=True)\n    await asyncio.sleep(60)"
     (folder / "handlers.py").write_text(SLOW.format(grace=60, handler=handler))
@@ -380,7 +376,6 @@ def test_second_signal_exits_without_running_shutdown_handlers(folder):
     assert "shut down" not in (folder / "output").read_text()
 
 
-@pytest.mark.rule("10.2")
 def test_failing_startup_handler_exits_with_status_1(folder):
     (folder / "handlers.py").write_text(HANDLERS + "\n@opkit.startup()\ndef start():\n    raise ValueError('no')\n")
     result = run(folder, "run", "handlers.py", "--embedded", "-q")
@@ -437,7 +432,6 @@ def test_signal_during_an_import_is_handled(folder):
     assert result.returncode == 0
 
 
-@pytest.mark.rule("12.7")
 def test_liveness_and_authenticated_triggers_are_served(folder):
     import urllib.error
     import urllib.request
@@ -485,7 +479,6 @@ def test_liveness_and_authenticated_triggers_are_served(folder):
         assert process.wait(20) == 0
 
 
-@pytest.mark.rule("16.2")
 def test_endpoints_share_a_port_and_stay_open_during_shutdown(folder):
     import urllib.error
     import urllib.request
@@ -587,7 +580,6 @@ HANGING = {
 }
 
 
-@pytest.mark.rule("10.8")
 @pytest.mark.parametrize("what", HANGING)
 @pytest.mark.full(keep=1)
 def test_hanging_user_code_does_not_prevent_exit(folder, what):

@@ -94,7 +94,6 @@ def stopped(folder, source, signals=1):
         return status, time.monotonic() - begun, (folder / "output").read_text()
 
 
-@pytest.mark.rule("10.9")
 @pytest.mark.parametrize("kind", BLOCKS)
 @pytest.mark.full(keep=1)
 def test_blocked_event_loop_is_reported_and_the_process_exits(tmp_path, kind):
@@ -108,7 +107,6 @@ def test_blocked_event_loop_is_reported_and_the_process_exits(tmp_path, kind):
         assert "by go on default/w1" in last
 
 
-@pytest.mark.rule("10.9")
 @pytest.mark.parametrize("kind", ["handler", "deaf-handler"])
 @pytest.mark.parametrize("loop", LOOPS)
 @pytest.mark.full(keep=1)
@@ -119,7 +117,6 @@ def test_second_signal_exits_even_if_the_loop_is_blocked(tmp_path, loop, kind):
     assert "Stopped immediately by a second signal." in said
 
 
-@pytest.mark.rule("10.9")
 @pytest.mark.parametrize("loop", LOOPS)
 @pytest.mark.full
 def test_user_signal_handlers_coexist_with_shutdown_signals(tmp_path, loop):
@@ -152,7 +149,6 @@ async def go(name):
     assert (tmp_path / "output").read_text().count("Stopping on SIGTERM") == 1
 
 
-@pytest.mark.rule("10.9")
 @pytest.mark.full
 def test_second_signal_exits_even_if_stdout_is_blocked(tmp_path):
     """A full pipe blocks the writer, which holds the lock that flushing needs."""

@@ -185,7 +185,6 @@ def planned(second):
     return decision("next", second, controller="webapps", due_in=5.0, trigger=["RETRY"], attempt=2)
 
 
-@pytest.mark.rule("16.7")
 def test_repeated_failures_with_the_same_error_are_collapsed():
     failures = [one for n in range(1, 6) for one in (run(n, "failure", "no", n), planned(n))]
     lines = list(

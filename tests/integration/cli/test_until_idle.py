@@ -42,7 +42,6 @@ def run(tmp_path):
     return run
 
 
-@pytest.mark.rule("10.13")
 @pytest.mark.parametrize(
     ("options", "body"),
     [
@@ -77,7 +76,6 @@ def test_requeue_after_a_success_is_not_awaited(run):
     assert run(HANDLER.format(options="", body="return opkit.success(requeue_after=1)")).returncode == 0
 
 
-@pytest.mark.rule("10.13")
 @pytest.mark.full
 def test_missing_crd_is_reported_as_a_failure(run):
     result = run(MISSING)
@@ -99,7 +97,6 @@ def test_timeout_names_the_pending_run(run):
     assert result.returncode == 1 and "Failed: not idle within 8 s: go of default/a is due in" in result.stdout
 
 
-@pytest.mark.rule("10.13")
 @pytest.mark.full
 def test_forbidden_list_is_reported_as_a_failure(run):
     with EmbeddedCluster() as cluster:

@@ -72,7 +72,6 @@ def pid_of(replica, ca_file):
     [("single", WEBHOOKS + CONTROLLER, "standby"), ("single", WEBHOOKS, "standby"), ("sharded", WEBHOOKS, "ready")],
     ids=["standby", "only webhooks", "only webhooks, sharded"],
 )
-@pytest.mark.rule("23.14")
 @pytest.mark.full(keep=1)
 def test_every_replica_serves(tmp_path, server, api, mode, handlers, phase):
     (tmp_path / "handlers.py").write_text(handlers)
@@ -85,7 +84,6 @@ def test_every_replica_serves(tmp_path, server, api, mode, handlers, phase):
                 assert pid_of(replica, generated_ca(api, tmp_path)) == replica.process.pid
 
 
-@pytest.mark.rule("23.14")
 def test_readiness_follows_the_listener_and_not_the_caches(tmp_path, server, ca_file):
     (tmp_path / "handlers.py").write_text(WEBHOOKS + CONTROLLER)
     (tmp_path / "hold").touch()
@@ -123,7 +121,6 @@ def test_readiness_names_a_certificate_problem(tmp_path, server, api):
         assert replica.process.wait(60) == 0
 
 
-@pytest.mark.rule("23.14")
 @pytest.mark.full
 def test_processes_share_the_port_and_serve_while_one_restarts(tmp_path, server, api):
     (tmp_path / "handlers.py").write_text(WEBHOOKS)

@@ -99,7 +99,6 @@ def client(request, server):
         made.rest_client.pool_manager.clear()
 
 
-@pytest.mark.rule("20.2")
 def test_client_uses_the_current_token(client, server):
     source, send = client
     for token in ("one", "two", "three"):
@@ -109,7 +108,6 @@ def test_client_uses_the_current_token(client, server):
     assert server.shown == ["Bearer one", "Bearer two", "Bearer three"] and source.refusals == 0
 
 
-@pytest.mark.rule("20.2")
 def test_rejected_request_is_retried_with_a_new_token(client, server):
     source, send = client
     assert send() == 0

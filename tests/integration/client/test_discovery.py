@@ -47,19 +47,16 @@ def resolve(monkeypatch):
     return run
 
 
-@pytest.mark.rule("14.1")
 def test_kind_served_only_in_a_non_preferred_version_is_found(resolve):
     groups = {"e.io": {"v1": [resource("gadgets", "Gadget")], "v1alpha1": [resource("widgets", "Widget")]}}
     assert resolve(("e.io", "widgets"), groups).version == "v1alpha1"
 
 
-@pytest.mark.rule("14.1")
 def test_preferred_version_wins_if_it_serves_the_kind(resolve):
     groups = {"e.io": {"v2": [resource("widgets", "Widget")], "v1": [resource("widgets", "Widget")]}}
     assert resolve(("widgets",), groups).version == "v2"
 
 
-@pytest.mark.rule("14.1")
 def test_explicit_version_overrides_the_preferred_one(resolve):
     groups = {"e.io": {"v2": [resource("widgets", "Widget")], "v1": [resource("widgets", "Widget")]}}
     assert resolve(("e.io/v1", "widgets"), groups).version == "v1"

@@ -97,7 +97,6 @@ async def has_come(event):
     assert await asyncio.to_thread(event.wait, 10)
 
 
-@pytest.mark.rule("11.7")
 @pytest.mark.parametrize("is_fenced", [True, False])
 def test_cancelled_write_does_not_arrive_after_a_partition_heals(run, lead, certificate, through_proxy, is_fenced):
     """Without the fence, the kernel would deliver it long after another replica became leader."""
@@ -224,7 +223,6 @@ def test_standby_can_read_but_not_write(run, lead):
     assert run(main()) == ["GET"]
 
 
-@pytest.mark.rule("16.5")
 def test_token_and_access_reviews_bypass_the_fence(run, lead):
     """They are POST requests but change nothing. A custom resource with the same name is fenced."""
     lead.is_held = False

@@ -142,13 +142,11 @@ def trusting(pem):
     return {"certificate-authority-data": base64.b64encode(pem).decode()}
 
 
-@pytest.mark.rule("20.5")
 def test_a_ca_without_key_identifiers_is_accepted(connect):
     authority = certificate("kubernetes")
     assert connect(certificate("api", authority, LOOPBACK), trusting(authority.pem))["Authorization"] == "Bearer secret"
 
 
-@pytest.mark.rule("20.5")
 def test_an_intermediate_ca_is_a_trust_anchor(connect):
     authority = certificate("kubernetes", certificate("root"))
     assert connect(certificate("api", authority, LOOPBACK), trusting(authority.pem))
@@ -164,14 +162,12 @@ def test_everything_else_in_a_ca_bundle_is_skipped(connect, tmp_path, as_file):
     assert connect(certificate("api", authority, LOOPBACK), cluster)
 
 
-@pytest.mark.rule("20.5")
 def test_the_certificate_is_checked_against_tls_server_name(connect):
     authority = certificate("kubernetes")
     serving = certificate("api", authority, x509.DNSName("api.internal"))
     assert connect(serving, {**trusting(authority.pem), "tls-server-name": "api.internal"})
 
 
-@pytest.mark.rule("20.5")
 @pytest.mark.usefixtures("no_retries")
 @pytest.mark.parametrize("fault", ["other CA", "other host", "other server name"])
 def test_verification_stays_on(connect, fault):
@@ -259,7 +255,6 @@ def test_a_tunnel_keeps_the_credentials_of_proxy_and_server_apart(connect):
     assert "Proxy-Authorization" not in headers and headers["Authorization"] == "Bearer secret"
 
 
-@pytest.mark.rule("20.1")
 def test_connections_use_tcp_keepalive(connect, monkeypatch):
     options, close = [], socket.socket.close
 
@@ -274,7 +269,6 @@ def test_connections_use_tcp_keepalive(connect, monkeypatch):
     assert 5 in options
 
 
-@pytest.mark.rule("20.6")
 def test_each_warning_is_logged_once(connect, caplog):
     warnings = ['299 - "v1 is \\"old\\", use v2"', '299 - "second"', '110 cache "stale"']
     connect(headers=[("Warning", one) for one in warnings], times=2)
@@ -340,7 +334,6 @@ def test_an_auth_provider_does_not_bypass_impersonation(monkeypatch, tmp_path):
     assert (info.token, info.impersonation) == ("t", (("Impersonate-User", "ops"),))
 
 
-@pytest.mark.rule("20.5")
 @pytest.mark.parametrize(("no_proxy", "count"), [("", 1), ("127.0.0.0/8", 0)])
 def test_a_failed_connection_names_the_ignored_proxy_variable(tmp_path, monkeypatch, caplog, no_proxy, count):
     monkeypatch.setenv("HTTP_PROXY", "http://u:secret@127.0.0.1:2")

@@ -19,7 +19,6 @@ def said(message, method="patch", path=SHOP, **request):
     return str(with_rbac_hint(Forbidden(message), method, path, **request))
 
 
-@pytest.mark.rule("20.6")
 @pytest.mark.parametrize(
     "message",
     [

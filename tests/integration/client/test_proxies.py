@@ -19,7 +19,6 @@ def test_http_and_https_proxies_are_accepted(url):
     assert checked_proxy(url, "it") == url
 
 
-@pytest.mark.rule("20.5")
 @pytest.mark.parametrize(
     "url, expected",
     [

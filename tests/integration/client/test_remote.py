@@ -100,7 +100,6 @@ def names(taken):
 # Lists.
 
 
-@pytest.mark.rule("1.16")
 def test_list_follows_continue_tokens_through_all_pages(served):
 
     async def test(server, cluster):
@@ -113,7 +112,6 @@ def test_list_follows_continue_tokens_through_all_pages(served):
     assert all(one.query["limit"] == "2" for one in asked)
 
 
-@pytest.mark.rule("1.16")
 @pytest.mark.parametrize(
     ("items", "tokens"),
     [
@@ -176,7 +174,6 @@ def test_list_items_get_api_version_and_kind(served):
     assert (pod["apiVersion"], pod["kind"]) == ("v1", "Pod")
 
 
-@pytest.mark.rule("1.13")
 @pytest.mark.parametrize("fields", [{"items": None}, {"items": []}], ids=["null", "empty"])
 def test_null_items_are_an_empty_list(served, fields):
 
@@ -211,7 +208,6 @@ def test_watch_starts_from_the_version_of_the_list(served):
     assert (query["resourceVersion"], query["allowWatchBookmarks"]) == ("900", "true")
 
 
-@pytest.mark.rule("1.16")
 def test_watch_starts_from_the_version_of_the_first_page(served):
     """Some servers read each page at a new version, so changes between pages would be missed."""
 
@@ -270,7 +266,6 @@ def test_cached_list_sends_resource_version_0_on_the_first_page_only(served):
     assert (cached, page, watch, fresh) == (("0", None), (None, "t1"), ("100", None), (None, None))
 
 
-@pytest.mark.rule("1.16")
 def test_unpaginated_list_is_yielded_in_batches(served):
     """The watch cache of the API server ignores the page size."""
     names_ = [f"pod-{number}" for number in range(20_000)]
@@ -333,7 +328,6 @@ def test_large_list_yields_to_other_tasks(served):
         assert later - turns >= count // 2
 
 
-@pytest.mark.rule("1.13")
 @pytest.mark.parametrize(
     ("answer", "status"),
     [
@@ -357,7 +351,6 @@ def test_invalid_list_raises_without_the_end_mark(served, answer, status):
     assert failure.status == status and Mark.END_LIST not in before
 
 
-@pytest.mark.rule("1.16")
 def test_expired_continue_token_ends_the_list_without_the_end_mark(served):
 
     async def test(server, cluster):
@@ -393,7 +386,6 @@ def test_multibyte_characters_survive_chunk_boundaries(watched, size):
     assert [raw["note"] for _, raw in taken] == [TEXT, TEXT]
 
 
-@pytest.mark.rule("1.13")
 @pytest.mark.parametrize("size", [16 * 2**10, 64 * 2**10, 128 * 2**10 + 1, 512 * 2**10 - 1, 2**20])
 def test_large_events_are_delivered(watched, size):
     taken = watched(*pieces(event("ADDED", "big", data="x" * size), 40_970), event("ADDED", "small"))
@@ -401,7 +393,6 @@ def test_large_events_are_delivered(watched, size):
     assert len(taken[0][1]["data"]) == size
 
 
-@pytest.mark.rule("1.13")
 def test_incomplete_last_event_is_discarded(watched):
     assert names(watched(event("ADDED", "a"), event("ADDED", "b")[:30])) == [("ADDED", "a")]
 
@@ -485,7 +476,6 @@ def test_unknown_event_type_is_logged_and_ignored(watched, caplog):
 # Watch errors.
 
 
-@pytest.mark.rule("1.9")
 @pytest.mark.parametrize("shape", ["http", "event"])
 def test_410_is_raised_from_an_http_status_or_an_error_event(watched, shape):
     if shape == "http":
@@ -519,7 +509,6 @@ def test_dropped_connection_raises_after_the_earlier_events(watched):
     assert names(taken[:1]) == [("ADDED", "a")] and isinstance(taken[-1], Unreachable)
 
 
-@pytest.mark.rule("1.11")
 @pytest.mark.parametrize("steps", [(pause(5),), (event("ADDED", "a"), pause(5))], ids=["at once", "later"])
 def test_silent_watch_times_out(watched, steps):
     """This detects half-open connections."""
@@ -527,7 +516,6 @@ def test_silent_watch_times_out(watched, steps):
     assert isinstance(taken[-1], Unreachable) and "inactivity timeout" in str(taken[-1])
 
 
-@pytest.mark.rule("10.7")
 def test_watch_waiting_for_headers_can_be_cancelled(served):
 
     async def test(server, cluster):
@@ -689,7 +677,6 @@ def sent(served):
     return sent
 
 
-@pytest.mark.rule("20.6")
 @pytest.mark.parametrize("status", [400, 401, 403, 404, 405, 409, 413, 415, 422])
 @pytest.mark.parametrize("verb", VERBS)
 def test_client_error_is_not_retried(sent, verb, status):
@@ -766,7 +753,6 @@ def test_429_with_a_malformed_status_is_still_a_429(sent, details):
 # Credentials.
 
 
-@pytest.mark.rule("10.4")
 def test_401_triggers_a_new_login_and_a_retry(served):
     logins = []
 
@@ -806,7 +792,6 @@ def test_login_handler_needs_no_kwargs():
     assert asyncio.run(main())["metadata"]["name"] == "a"
 
 
-@pytest.mark.rule("20.2")
 def test_concurrent_401s_cause_one_login(served):
     logins = []
 
@@ -902,7 +887,6 @@ def connected(test, **options):
     return main
 
 
-@pytest.mark.rule("20.2")
 def test_rotated_token_file_is_read_before_any_401(kubeconfig):
     good, seen = {"one"}, []
 
@@ -1064,7 +1048,6 @@ def test_open_watch_survives_a_token_rotation(kubeconfig):
     assert asyncio.run(connected(test)(before)) == ([("ADDED", "a"), ("ADDED", "b")], [])
 
 
-@pytest.mark.rule("20.2")
 def test_service_account_token_is_reread(monkeypatch, tmp_path):
     """The kubelet rotates it every hour."""
     token = tmp_path / "token"
@@ -1183,7 +1166,6 @@ def test_apply_sends_the_field_manager_and_force(served):
     assert served(test) == [{**common, "force": "false"}, {**common, "force": "true"}]
 
 
-@pytest.mark.rule("1.16")
 def test_a_list_continues_through_empty_pages(served):
     async def test(server, cluster):
         server.on("GET", PATH, *(pod_list(token=f"t{number}") for number in range(50)), pod_list("a"))
@@ -1192,7 +1174,6 @@ def test_a_list_continues_through_empty_pages(served):
     assert served(test) == ["a"]
 
 
-@pytest.mark.rule("1.16")
 @pytest.mark.parametrize("is_watch", [False, True])
 def test_a_list_is_not_paged_after_its_continue_token_expired(served, is_watch):
     async def answer(request):
@@ -1211,7 +1192,6 @@ def test_a_list_is_not_paged_after_its_continue_token_expired(served, is_watch):
     assert served(test) == ["a", "b"]
 
 
-@pytest.mark.rule("1.11")
 def test_watch_timeout_is_shorter_than_the_silence_timeout(served):
     """The API doesn't guarantee bookmarks, so an accepted request also counts as activity."""
 

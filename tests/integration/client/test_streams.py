@@ -5,7 +5,6 @@ import base64
 import json
 
 import aiohttp.web
-import pytest
 from kubernetes.client import CoreV1Api
 from kubernetes.stream import stream
 
@@ -80,7 +79,6 @@ def test_exec_uses_the_operator_credentials_and_does_not_disturb_other_handlers(
     asyncio.run(main())
 
 
-@pytest.mark.rule("7.23")
 def test_a_log_is_cut_off_even_if_the_server_ignores_the_limit():
     async def main():
         async with asyncio.timeout(20), ScriptedServer() as server:

@@ -130,7 +130,6 @@ def test_a_read_survives_a_pooled_connection_that_the_server_closes():
     assert run(test, response(), [CLOSE], response()) == ({}, {})
 
 
-@pytest.mark.rule("20.1")
 def test_a_connection_that_expired_while_the_loop_was_blocked_is_not_reused(monkeypatch):
     async def test(connection, server):
         await get(connection)
@@ -141,7 +140,6 @@ def test_a_connection_that_expired_while_the_loop_was_blocked_is_not_reused(monk
     assert run(test, response(), response()) == 2
 
 
-@pytest.mark.rule("20.1")
 def test_an_unresponsive_address_does_not_block_the_others(monkeypatch):
     async def test(connection, server):
         addresses = [full.getsockname(), ("127.0.0.1", int(server.host.partition(":")[2]))]

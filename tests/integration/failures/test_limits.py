@@ -15,7 +15,6 @@ from opkit._cli.logs import configure
 SIZE = 2**20
 
 
-@pytest.mark.rule("1.13")
 def test_object_with_a_megabyte_body_and_a_thousand_labels_is_handled(registry, event_injector):
     seen = []
 
@@ -38,7 +37,6 @@ def test_object_with_a_megabyte_body_and_a_thousand_labels_is_handled(registry, 
     assert not op.trigger(("webapps", "large"))
 
 
-@pytest.mark.rule("5.2")
 @pytest.mark.full
 def test_ten_thousand_events_of_one_object_are_coalesced(webapps):
     """One more run sees the final state, and other objects are not delayed."""
@@ -81,7 +79,6 @@ def test_hanging_handler_blocks_only_its_own_object(webapps):
     assert op.calls(ref=("webapps", "stuck"))[0].outcome == "cancelled"
 
 
-@pytest.mark.rule("10.8")
 def test_exception_in_an_unawaited_task_is_logged(capsys):
 
     async def main():
@@ -107,7 +104,6 @@ def test_exception_in_an_unawaited_task_is_logged(capsys):
     assert "ValueError: from a forgotten task" in capsys.readouterr().err
 
 
-@pytest.mark.rule("9.7")
 def test_bodies_of_deleted_objects_are_garbage_collected(webapps):
     bodies = []
 
@@ -144,7 +140,6 @@ def test_modifying_a_retained_body_does_not_affect_the_cache(webapps):
     assert set(seen) == {1}
 
 
-@pytest.mark.rule("6.3")
 def test_jitter_spreads_a_thousand_retries_evenly(webapps):
 
     async def reconcile():
@@ -164,7 +159,6 @@ def test_jitter_spreads_a_thousand_retries_evenly(webapps):
     assert max(share) < 1.5 * 1000 / 20 + 10
 
 
-@pytest.mark.rule("6.3")
 @pytest.mark.full
 def test_429_retries_honor_retry_after_and_are_spread_out(webapps):
     """They do not count as attempts."""
@@ -212,7 +206,6 @@ async def patches_with_a_set(patch):
     patch.status["set"] = {1, 2}
 
 
-@pytest.mark.rule("6.1")
 @pytest.mark.parametrize(
     "nonsense",
     [raises_unspeakable, patches_metadata_with_a_text, patches_in_a_circle, patches_with_a_set],

@@ -6,8 +6,6 @@ import subprocess
 import sys
 import time
 
-import pytest
-
 HANDLERS = """
 import asyncio
 import opkit
@@ -35,7 +33,6 @@ async def reconcile():
 """
 
 
-@pytest.mark.rule("10.8")
 def test_tasks_that_ignore_cancellation_are_logged_and_abandoned(tmp_path):
     (tmp_path / "stubborn.py").write_text(HANDLERS)
     with open(tmp_path / "said", "wb") as said:

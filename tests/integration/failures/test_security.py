@@ -101,7 +101,6 @@ def secrets_operator():
     return registry
 
 
-@pytest.mark.rule("15.2")
 def test_secret_data_is_never_logged(everything):
     with FakeEventInjector(secrets_operator()) as op:
         secrets = [
@@ -225,7 +224,6 @@ def test_rejected_login_does_not_expose_the_token(everything):
 # Listeners.
 
 
-@pytest.mark.rule("12.7", "16.1")
 def test_listeners_default_to_loopback():
     assert inspect.signature(ApiServer).parameters["host"].default == "127.0.0.1"
     assert parse_address(":8090", "--trigger").host == parse_address("8090", "--trigger").host == "127.0.0.1"
@@ -321,7 +319,6 @@ def test_key_files_for_other_clients_are_readable_by_their_owner_only(open_umask
     assert all(mode(name) == 0o600 for name in written if os.path.exists(name))
 
 
-@pytest.mark.rule("10.10")
 def test_loading_adds_only_the_handlers_folder_to_sys_path(tmp_path):
     (tmp_path / "inner").mkdir()
     file = tmp_path / "inner" / "secure_handlers.py"
@@ -334,7 +331,6 @@ def test_loading_adds_only_the_handlers_folder_to_sys_path(tmp_path):
         sys.path[:] = before
 
 
-@pytest.mark.rule("21.4")
 def test_yaml_is_loaded_safely_everywhere():
     """Only PyYAML's safe loaders and opkit's subclass of them are allowed."""
     safe = {"json_yaml.py": "Loader=_Loader", "kubeconfig_fields.py": "Loader=safe_loader"}
@@ -350,7 +346,6 @@ def test_yaml_is_loaded_safely_everywhere():
     assert ours and all(name in safe and safe[name] in line for name, line in ours)
 
 
-@pytest.mark.rule("21.4")
 def test_package_has_no_unexpected_eval_exec_pickle_or_shell():
     """
     The exceptions are safe: string annotations are user code, the cache decodes only what it has encoded, and the
@@ -367,7 +362,6 @@ def test_package_has_no_unexpected_eval_exec_pickle_or_shell():
 ELSEWHERE = ["", None, ".", "..", "../../kube-system/secrets/admin", "a/b", "a%2Fb"]
 
 
-@pytest.mark.rule("21.5")
 @pytest.mark.parametrize("name", ELSEWHERE, ids=repr)
 @pytest.mark.parametrize("verb", ["get", "delete", "patch", "patch_status"])
 def test_empty_or_path_traversing_name_is_rejected(event_injector, verb, name):
@@ -396,7 +390,6 @@ def test_empty_or_path_traversing_name_is_rejected(event_injector, verb, name):
     assert op.exists("secrets", "one")
 
 
-@pytest.mark.rule("21.5")
 @pytest.mark.parametrize("namespace", ["", "..", "kube-system/secrets"], ids=repr)
 def test_empty_or_path_traversing_namespace_is_rejected(event_injector, namespace):
     registry = opkit.Registry()

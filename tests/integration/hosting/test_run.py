@@ -46,7 +46,6 @@ PEERING_CRD = {
 }
 
 
-@pytest.mark.rule("22.1", "22.3")
 def test_kopf_handlers_are_announced_log_with_their_object_and_write_as_kopf(api, start):
     operator = start(CREATE + RECONCILE, "--log-format", "json")
     operator.wait("<reconcile w1>")
@@ -62,7 +61,6 @@ def test_kopf_handlers_are_announced_log_with_their_object_and_write_as_kopf(api
     assert "kopf" in {one["manager"] for one in api.get(f"{WIDGETS}/w1").body["metadata"]["managedFields"]}
 
 
-@pytest.mark.rule("22.3")
 def test_a_kopf_login_handler_runs_after_startup_handlers_and_serves_both(embedded_cluster, start):
     source = f"""
 @kopf.on.startup()
@@ -82,7 +80,6 @@ def log_in(memo, param, retry, **_):
     assert operator.wait("<reconcile w1>").count("<login>") == 1
 
 
-@pytest.mark.rule("22.3")
 @pytest.mark.full
 def test_kopf_continues_with_new_credentials_after_a_401(embedded_cluster, start):
     source = f"""
@@ -95,7 +92,6 @@ def log_in(**_):
     start(source + CREATE, "--standalone").wait("<create w1>")
 
 
-@pytest.mark.rule("22.8")
 @pytest.mark.parametrize(
     ("options", "cause"),
     [
@@ -111,7 +107,6 @@ def test_distributing_the_objects_is_rejected_in_one_line(start, options, cause)
     assert cause in line and "--ignore-kopf-handlers" in line
 
 
-@pytest.mark.rule("22.8")
 @pytest.mark.full
 def test_ignoring_kopf_handlers_allows_several_processes(api, start):
     operator = start(CREATE + RECONCILE, "--processes", "2", "--lease", "shop", "--ignore-kopf-handlers")
@@ -120,7 +115,6 @@ def test_ignoring_kopf_handlers_allows_several_processes(api, start):
     assert "kopf" not in operator.output + str(api.get(f"{WIDGETS}/w1").body)
 
 
-@pytest.mark.rule("22.8")
 def test_configured_peering_is_rejected_without_a_lease(start):
     operator = start(PEERING + CREATE)
     assert operator.exit_status() == 1
@@ -128,7 +122,6 @@ def test_configured_peering_is_rejected_without_a_lease(start):
     assert "<create" not in operator.output and "Traceback" not in operator.output
 
 
-@pytest.mark.rule("22.8")
 @pytest.mark.full
 def test_the_default_peering_object_is_rejected_without_a_lease(api, start):
     api.post("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", PEERING_CRD).ok(201)
@@ -140,14 +133,12 @@ def test_the_default_peering_object_is_rejected_without_a_lease(api, start):
     assert "<create" not in operator.output
 
 
-@pytest.mark.rule("22.8")
 @pytest.mark.parametrize("options", [ELECTED, ("--standalone",)], ids=["lease", "standalone"])
 @pytest.mark.full(keep=1)
 def test_peering_is_replaced_by_a_lease_or_by_standalone(start, options):
     assert "settings.kopf.peering.name has no effect" in start(PEERING + CREATE, *options).wait("<create w1>")
 
 
-@pytest.mark.rule("22.9")
 def test_the_probes_include_kopfs_handlers_and_watches(start):
     source = """
 @kopf.on.startup()
@@ -178,8 +169,6 @@ def show(memo, **_):
     assert http(port, "/healthz")[0] == 200
 
 
-@pytest.mark.rule("22.9")
-@pytest.mark.rule("22.16")
 def test_status_explain_and_the_probe_show_a_failing_kopf_handler(start, tmp_path):
     port, probe = free_port(), free_port()
     source = "@kopf.on.create(*WIDGETS)\ndef created(**_): raise kopf.TemporaryError('no database', delay=600)"
@@ -211,7 +200,6 @@ def daemon(stopped, **_):
     assert ["kopf", "default/w1", "created", "2", "success"] in [line.split() for line in operator.output.splitlines()]
 
 
-@pytest.mark.rule("22.9")
 @pytest.mark.parametrize(
     ("source", "expected"),
     [
@@ -227,7 +215,6 @@ def test_until_idle_fails_if_kopf_cannot_finish(start, source, expected):
     assert expected in operator.output
 
 
-@pytest.mark.rule("22.1")
 def test_kopf_serves_its_admission_webhooks(start):
     port = free_port()
     source = f"""

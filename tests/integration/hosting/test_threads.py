@@ -33,7 +33,6 @@ def holder(api):
     return api.get(f"{LEASES}/shop").body["spec"].get("holderIdentity")
 
 
-@pytest.mark.rule("22.5")
 @pytest.mark.parametrize("kind", BLOCKING)
 @pytest.mark.full(keep=1)
 def test_the_lease_is_kept_while_a_thread_runs_at_exit(api, start, kind):
@@ -44,7 +43,6 @@ def test_the_lease_is_kept_while_a_thread_runs_at_exit(api, start, kind):
     assert holder(api)
 
 
-@pytest.mark.rule("22.5")
 @pytest.mark.full
 def test_the_process_exits_if_a_thread_outlives_the_lease(api, start):
     operator = start(TIMES + BLOCKING["handler"], *ELECTED)
@@ -54,7 +52,6 @@ def test_the_process_exits_if_a_thread_outlives_the_lease(api, start):
     assert "the kopf handler work on default/w1 is still running, but another process" in operator.output
 
 
-@pytest.mark.rule("22.4")
 @pytest.mark.full
 def test_calls_that_wait_for_a_thread_do_not_start_after_a_signal_and_none_is_repeated(api, start):
     source = """
@@ -84,7 +81,6 @@ def created(name, **_):
     assert [(first.output + second.output).count(f"<create w{n}>") for n in (1, 2, 3)] == [1, 1, 1]
 
 
-@pytest.mark.rule("22.4")
 @pytest.mark.full
 def test_a_waiting_call_still_starts_if_an_earlier_handlers_progress_depends_on_it(api, start):
     source = """

@@ -119,7 +119,6 @@ def test_module_option_checks_a_module(write, opkit_command):
 
 
 @pytest.mark.full
-@pytest.mark.rule("10.1")
 def test_check_opens_no_socket_and_imports_no_client(write, folder):
     write(handlers=GOOD)
     script = """

@@ -68,7 +68,6 @@ def signed_in(guard, token):
     return lambda: asyncio.run(guard.check_request({"Host": "localhost", "Cookie": cookie}, "", 0.0))
 
 
-@pytest.mark.rule("16.5")
 def test_replacing_the_ui_token_ends_the_old_token_and_its_sessions(tmp_path):
     replace_token(tmp_path / "token", "old")
     _, guard = asked("--ui-token", tmp_path / "token")
@@ -79,7 +78,6 @@ def test_replacing_the_ui_token_ends_the_old_token_and_its_sessions(tmp_path):
     assert check_request(guard, "new") is None
 
 
-@pytest.mark.rule("16.5")
 @pytest.mark.parametrize("damage", [Path.unlink, lambda file: file.write_text("\n")], ids=["missing", "empty"])
 def test_a_ui_token_file_without_a_token_admits_no_one(tmp_path, damage):
     (tmp_path / "token").write_text("old")

@@ -11,8 +11,6 @@ import opkit
 from opkit._generate.manifests.manifests import MARK
 from tests.support.internals import permissive_crd
 
-pytestmark = pytest.mark.rule("18.11")
-
 NAME = "certificates.example.org"
 THEIRS = yaml.safe_dump(permissive_crd("certificates", "Certificate", "example.org"))
 

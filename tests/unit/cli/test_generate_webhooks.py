@@ -321,7 +321,6 @@ def selecting(selector, resource='"pods"', more=""):
     return validate(f'{resource}, on_failure="ignore", namespace_selector="{selector}"{more}')
 
 
-@pytest.mark.rule("23.19")
 @pytest.mark.parametrize(
     ("options", "more", "installed"),
     [

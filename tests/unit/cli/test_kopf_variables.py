@@ -7,8 +7,6 @@ from opkit._cli import run as run_module
 KOPF = "import kopf\n@kopf.on.create('configmaps')\ndef note(**_): ...\n"
 OPKIT = "import opkit\n@opkit.reconcile('v1', 'configmaps')\ndef keep(body): ...\n"
 
-pytestmark = pytest.mark.rule("10.15")
-
 
 @pytest.fixture
 def run(write, opkit_command, monkeypatch):

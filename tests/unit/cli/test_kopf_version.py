@@ -45,7 +45,6 @@ def test_pip_installs_only_the_tested_version():
 
 
 @pytest.mark.full(keep=2)
-@pytest.mark.rule("10.14")
 @pytest.mark.parametrize("command", ["check", "run", "dev", "generate", "rbac-check", "lease", "adopt-from-kopf"])
 def test_a_command_names_the_version_and_the_fix(opkit_command, wrong_kopf, command):
     result = opkit_command(command)
@@ -62,7 +61,6 @@ def test_version_still_works(opkit_command, wrong_kopf):
     assert opkit_command("version").exit_code == 0
 
 
-@pytest.mark.rule("10.14")
 def test_the_operator_and_the_injector_refuse_it(wrong_kopf, event_injector, folder):
     with pytest.raises(opkit.StartupError, match=wrong_kopf):
         opkit.Operator()

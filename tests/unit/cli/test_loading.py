@@ -28,13 +28,11 @@ def test_file_is_loaded_as_a_module_of_its_name(write):
     assert sys.modules["handlers"].apples.__module__ == "handlers"
 
 
-@pytest.mark.rule("10.10")
 def test_modules_beside_the_file_can_be_imported(write):
     write(app__handlers="from lib.names import NAME\n" + APPLES, app__lib__names="NAME = 1")
     assert loaded(["app/handlers.py"]) == ["apples"]
 
 
-@pytest.mark.rule("10.10")
 def test_files_with_equal_names_load_as_different_modules(write):
     write(a__handlers=APPLES, b__handlers=PEARS)
     assert loaded(["a/handlers.py", "b/handlers.py"]) == ["apples", "pears"]
@@ -74,7 +72,6 @@ def test_files_that_import_each_other_run_once(write):
     assert sorted(loaded(["a.py", "b.py"])) == ["apples", "pears"]
 
 
-@pytest.mark.rule("10.10")
 def test_module_is_found_in_the_current_folder(write):
     write(pkg__handlers=APPLES)
     assert loaded([], ["pkg.handlers"]) == ["apples"]
@@ -107,7 +104,6 @@ def test_sys_path_is_extended_once(folder, write):
     assert sys.path == [str(folder), *before]
 
 
-@pytest.mark.rule("10.10")
 @pytest.mark.parametrize("path", ["nofile.py", "nofolder/", "a/b/c.py"])
 def test_missing_path_is_a_usage_error(folder, path):
     error = failure([path])
@@ -215,7 +211,6 @@ def test_a_missing_pydantic_names_the_extra(opkit_command, write, monkeypatch):
 PACKAGE = {"shop/__init__.py": "TAX = 1", "shop/prices.py": "from shop import TAX\nAPPLE = 3 + TAX"}
 
 
-@pytest.mark.rule("10.10")
 @pytest.mark.parametrize(
     "price",
     [
@@ -239,7 +234,6 @@ def test_another_file_can_import_the_package_of_the_same_name(write):
     assert loaded(["shop.py", "other.py"]) == ["apples", "pears"]
 
 
-@pytest.mark.rule("10.10")
 def test_file_keeps_its_name_beside_a_package_that_is_not_imported(write):
     write(PACKAGE, shop=APPLES)
     assert load(["shop.py"]).declarations[0].function.__module__ == "shop"

@@ -17,8 +17,6 @@ from opkit._endpoints.server.routes import RouteGroup
 from opkit.errors import Unreachable
 from tests.unit.endpoints.status.test_token_review import Server
 
-pytestmark = pytest.mark.rule("16.13")
-
 
 class Routes(OperatorRoutes):
     def metrics(self):

@@ -4,8 +4,6 @@ import json
 
 import pytest
 
-pytestmark = pytest.mark.rule("23.21")
-
 HANDLERS = """
 import opkit
 

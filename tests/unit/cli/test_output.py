@@ -14,7 +14,6 @@ from opkit.observer import Call
 UNSAFE, ESCAPED = "é\x1b[2J\r\x9b\u202e", r"é\x1b[2J\r\x9b\u202e"
 
 
-@pytest.mark.rule("21.2")
 @pytest.mark.parametrize("log_format", [logs.LogFormat.PLAIN, logs.LogFormat.FULL])
 def test_text_logs_escape_control_characters(capsys, monkeypatch, log_format):
     monkeypatch.setattr(logging.getLogger(), "handlers", [])
@@ -30,7 +29,6 @@ def test_json_logs_keep_the_message(capsys):
     assert line.isprintable() and json.loads(line)["message"] == f"{UNSAFE}\nmore"
 
 
-@pytest.mark.rule("21.2")
 def test_explain_escapes_the_names_of_owners(opkit_command, monkeypatch):
     found = dict.fromkeys(("namespace", "generation", "finalizers", "deleted", "gone", "elsewhere"))
     found |= {"resource": "pods", "name": "web", "owners": [f"{UNSAFE}\nforged"], "decisions": [], "controllers": []}

@@ -47,7 +47,6 @@ def plain(spec):
     fail(spec)
 
 
-@pytest.mark.rule("16.10")
 @pytest.mark.parametrize("handler", [awaited, plain])
 def test_traceback_shows_only_user_frames(shown, handler):
     text = shown(handler)

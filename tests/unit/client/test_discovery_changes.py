@@ -258,7 +258,7 @@ def partly(resources, *failed):
     return found
 
 
-@pytest.mark.rule("1.15", "14.7")
+@pytest.mark.rule("1.15")
 @pytest.mark.parametrize(
     "answers",
     [
@@ -304,7 +304,6 @@ def test_selector_without_a_version_survives_a_gap_between_versions(scenario):
     assert one.last == {"webs.example.com": "webs.v2.example.com"}
 
 
-@pytest.mark.rule("14.7")
 def test_version_change_is_polled_for_without_permission_on_crds(scenario):
     """The poll interval is at most 30 s."""
     one = scenario
@@ -317,7 +316,6 @@ def test_version_change_is_polled_for_without_permission_on_crds(scenario):
     assert one.last == {"webs.example.com": "webs.v2.example.com"}
 
 
-@pytest.mark.rule("14.7")
 def test_marking_a_group_stale_triggers_discovery_at_once(scenario):
     one = scenario
     one.server.watching["customresourcedefinitions"] = one.server.refuses
@@ -355,7 +353,6 @@ def test_crd_watch_starts_when_permission_is_granted_later(scenario):
 
 
 @pytest.mark.full(keep=2)
-@pytest.mark.rule("1.8")
 @pytest.mark.parametrize("plural", ["customresourcedefinitions", "namespaces"])
 @pytest.mark.parametrize("how", ["ends", "shows", "bookmarks", "odd", "refuses", "fails", "too_old"])
 def test_failing_or_short_watches_back_off(scenario, plural, how):
@@ -591,7 +588,6 @@ def test_a_lookup_stays_answered_while_discovery_starts_again(scenario):
     assert one.topologies[seen:] and all(FLOATING in topology.claims for topology in one.topologies[seen:])
 
 
-@pytest.mark.rule("14.7", "14.9")
 def test_a_wildcard_is_polled_for_and_keeps_its_kinds_without_permission_on_crds(scenario):
     one = scenario
     one.server.watching["customresourcedefinitions"] = one.server.refuses
@@ -608,7 +604,6 @@ def test_a_wildcard_is_polled_for_and_keeps_its_kinds_without_permission_on_crds
     assert one.last == {"webs.example.com": "webs.v1.example.com"}
 
 
-@pytest.mark.rule("14.9")
 def test_a_wildcard_drops_a_kind_only_once_its_crd_is_gone_and_is_not_polled(scenario):
     one = scenario
     one.follow(ResourceSelector("*", "example.com"))

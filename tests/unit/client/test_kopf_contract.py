@@ -57,7 +57,6 @@ def changed(what):
     return f"kopf {kopf.__version__ if hasattr(kopf, '__version__') else ''} has changed: {what}"
 
 
-@pytest.mark.rule("10.10")
 @pytest.mark.parametrize("module, name", [(module, name) for module, names in USED.items() for name in names])
 def test_kopf_has_each_private_name_that_opkit_uses(module, name):
     try:

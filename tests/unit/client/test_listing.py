@@ -108,7 +108,6 @@ def test_large_object_is_scanned_only_a_few_times(monkeypatch):
     assert len(scanned) < 20
 
 
-@pytest.mark.rule("1.16")
 @pytest.mark.parametrize("shape", [thing, lambda name, **fields: {"metadata": {"name": name}, **fields}])
 def test_object_with_many_false_boundaries_decodes_in_linear_time(monkeypatch, shape):
     """Any user could create such an object, so it must not block the event loop."""

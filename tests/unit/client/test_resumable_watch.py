@@ -1,14 +1,11 @@
 """Test how the watches of CRDs and namespaces reconnect."""
 
-import pytest
-
 from opkit._client.resumable_watch import resumable_watch
 from opkit.errors import ApiError
 from tests.support.internals import VirtualLoop
 from tests.unit.runtime.cache.test_reflector import SCOPE, ScriptedCluster, listing
 
 
-@pytest.mark.rule("1.9")
 def test_a_throttled_watch_resumes_when_the_server_asks():
     loop = VirtualLoop()
     busy = ApiError.of(429, retry_after=20)

@@ -229,7 +229,6 @@ def test_namespaces_matching_a_pattern_are_added_and_removed(follow):
     follow(scenario, frozenset({"shop-*"}), False)
 
 
-@pytest.mark.rule("14.7")
 def test_broken_group_is_logged_and_skipped_when_resolving_a_bare_name(follow, caplog):
 
     async def main():

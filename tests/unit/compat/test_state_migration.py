@@ -74,7 +74,6 @@ def test_old_objects_keep_their_identity_and_the_file_is_backed_up(old, caplog):
     assert str(backup) in message
 
 
-@pytest.mark.rule("10.13")
 def test_applying_the_same_manifests_changes_no_field(old):
     store = load(old)
     before = objects(store)

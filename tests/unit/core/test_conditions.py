@@ -24,7 +24,6 @@ def conditions_of(*stored, generation=1, **status):
     return opkit.Conditions(body, lambda: datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC))
 
 
-@pytest.mark.rule("17.7")
 @pytest.mark.parametrize(
     "status, reason, message, generation", [*itertools.product((True, False), ("Up", "Down"), ("all", ""), (1, 2))]
 )

@@ -5,7 +5,6 @@ import pytest
 import opkit
 
 
-@pytest.mark.rule("6.3")
 @pytest.mark.parametrize("factor", [1.01, 1.05, 2, 1e300])
 @pytest.mark.parametrize("failures", [1_000, 10**9])
 def test_any_growing_delay_reaches_the_maximum(factor, failures):

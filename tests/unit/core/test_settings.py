@@ -33,7 +33,6 @@ def test_unknown_setting_error_lists_the_valid_settings():
         opkit.Settings().parallel.limits = 3
 
 
-@pytest.mark.rule("10.2")
 @pytest.mark.parametrize(
     ("group", "name", "value"),
     [
@@ -115,7 +114,6 @@ def test_frozen_settings_say_where_to_change_them():
         settings.parallel.limit = 3
 
 
-@pytest.mark.rule("5.1")
 def test_default_values():
     settings = opkit.Settings()
     assert settings.reconcile.strategy == opkit.ReconcileStrategy.BY_GENERATION

@@ -72,7 +72,6 @@ def test_a_constant_factory_is_a_default(annotation, factory, default):
     assert schema_of(annotation, Field(default_factory=factory))["default"] == default
 
 
-@pytest.mark.rule("18.6")
 @pytest.mark.parametrize(
     ("annotation", "factory"),
     [

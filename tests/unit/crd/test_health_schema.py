@@ -40,7 +40,6 @@ def versions(registry):
         status_model(observedGeneration=(int | None, 0), conditions=(list[opkit.Condition], [])),
     ],
 )
-@pytest.mark.rule("17.16")
 def test_any_status_gets_the_health_fields(event_injector, status):
     registry = shop_registry(status)
     (version,) = versions(registry)

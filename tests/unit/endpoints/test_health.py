@@ -34,7 +34,6 @@ def empty_store():
     return ClusterStore(lambda: datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC), random.Random(0))
 
 
-@pytest.mark.rule("16.3")
 def test_operator_is_ready_between_cache_sync_and_shutdown(registry):
     loop, seen = VirtualLoop(), []
 
@@ -59,7 +58,6 @@ def test_operator_is_ready_between_cache_sync_and_shutdown(registry):
     assert [one.is_ready for one in seen] == [False, True, False]
 
 
-@pytest.mark.rule("16.3")
 def test_readiness_names_the_caches_that_are_not_synced(registry):
 
     class Refusing(SimulatedCluster):
@@ -79,7 +77,6 @@ def test_readiness_names_the_caches_that_are_not_synced(registry):
     assert (now.phase, now.is_ready, now.reason) == (Phase.LISTING, False, "waiting for caches to sync: configmaps.v1")
 
 
-@pytest.mark.rule("16.3")
 def test_standby_is_ready(registry):
     """Otherwise a rollout would never finish."""
     with FakeEventInjector(registry) as op:
@@ -89,7 +86,6 @@ def test_standby_is_ready(registry):
         assert (now.phase, now.is_ready) == (Phase.STANDBY, True)
 
 
-@pytest.mark.rule("16.3")
 def test_readyz_returns_503_with_the_reason_as_json(registry):
     operator = opkit.Operator(registry=registry)
     routes = {route.path: route.handler for route in health.route_group(operator, "/live").routes}
@@ -128,7 +124,6 @@ def healthz(op):
     return answer.status, json.loads(answer.text, parse_constant=pytest.fail)
 
 
-@pytest.mark.rule("16.3")
 def test_an_api_server_outage_does_not_fail_liveness(registry):
     """A restart would not fix it, and would lose the cache."""
     with FakeEventInjector(registry) as op:
@@ -221,7 +216,6 @@ def elected(mode, namespace="default"):
     return settings
 
 
-@pytest.mark.rule("16.3")
 @pytest.mark.parametrize("mode", ["single", "sharded"])
 @pytest.mark.full(keep=1)
 def test_a_missing_lease_namespace_fails_readiness_until_it_is_created(registry, replicas, caplog, mode):
@@ -239,7 +233,6 @@ def test_a_missing_lease_namespace_fails_readiness_until_it_is_created(registry,
     assert readiness(group[0].operator).phase is Phase.READY
 
 
-@pytest.mark.rule("16.3")
 def test_a_shard_map_in_a_newer_format_fails_readiness_while_its_writers_run(registry, replicas, caplog):
     group = replicas(registry, n=0, settings=elected("sharded"))
     labels, newer = lease_metadata.labels("op"), {"holderIdentity": "newer", "leaseDurationSeconds": 3600}

@@ -122,7 +122,6 @@ def test_free_lease_is_acquired_and_renewed_once_per_period(field):
     assert field.server.times("get") == [] and len(field.server.times("list")) == 1
 
 
-@pytest.mark.rule("11.12")
 @pytest.mark.parametrize("status", [0, 429, 500])
 def test_failing_server_is_retried_once_per_period(field, status, caplog):
     caplog.set_level("INFO")
@@ -145,7 +144,6 @@ def test_failing_server_is_retried_once_per_period(field, status, caplog):
     assert len(reported) == 2 and "retrying every 2 s" in reported[0] and "has recovered" in reported[1]
 
 
-@pytest.mark.rule("11.12")
 def test_standby_does_not_take_over_after_a_shared_outage(field):
     field.enter("a")
     field.advance(1)

@@ -40,7 +40,6 @@ def change_during_a_run(op, web):
         op.drain()
 
 
-@pytest.mark.rule("5.4")
 def test_wait_reconciles_the_latest_state_afterwards(event_injector, registry, specs):
     op, web = start(event_injector, registry, opkit.ConflictStrategy.WAIT)
     change_during_a_run(op, web)
@@ -48,7 +47,6 @@ def test_wait_reconciles_the_latest_state_afterwards(event_injector, registry, s
     assert specs == [0, 1, 2]
 
 
-@pytest.mark.rule("5.6")
 def test_requeue_after_delay_reconciles_later(event_injector, registry, specs):
     op, web = start(event_injector, registry, opkit.ConflictStrategy.REQUEUE_AFTER_DELAY)
     change_during_a_run(op, web)
@@ -69,7 +67,6 @@ def test_explain_shows_when_a_requeued_change_is_due(event_injector, registry, s
     assert requests[-1]["due_in"] == 5
 
 
-@pytest.mark.rule("5.5")
 def test_discard_drops_and_counts_the_change(event_injector, registry, specs):
     op, web = start(event_injector, registry, opkit.ConflictStrategy.DISCARD)
     change_during_a_run(op, web)
@@ -79,7 +76,6 @@ def test_discard_drops_and_counts_the_change(event_injector, registry, specs):
     assert served.coordinator.statistics().discarded == 1
 
 
-@pytest.mark.rule("2.15")
 def test_discarded_change_is_reconciled_on_the_next_event(event_injector, registry, specs):
     op, web = start(event_injector, registry, opkit.ConflictStrategy.DISCARD)
     change_during_a_run(op, web)
@@ -92,7 +88,6 @@ def test_discarded_change_is_reconciled_on_the_next_event(event_injector, regist
     assert specs == [0, 1, 2]
 
 
-@pytest.mark.rule("2.15")
 def test_discarded_change_is_reconciled_on_a_relist(event_injector, registry, specs):
     op, web = start(event_injector, registry, opkit.ConflictStrategy.DISCARD)
     change_during_a_run(op, web)
@@ -105,7 +100,6 @@ def test_discarded_change_is_reconciled_on_a_relist(event_injector, registry, sp
     assert specs == [0, 1, 2]
 
 
-@pytest.mark.rule("5.5")
 def test_discarded_change_is_reconciled_on_resync(event_injector, registry, specs):
     op, web = start(event_injector, registry, opkit.ConflictStrategy.DISCARD)
     change_during_a_run(op, web)
@@ -114,7 +108,6 @@ def test_discarded_change_is_reconciled_on_resync(event_injector, registry, spec
     assert specs[-1] == 2
 
 
-@pytest.mark.rule("2.14")
 @pytest.mark.parametrize("comes_back", ["event", "status", "relist"])
 def test_own_status_write_does_not_hide_a_discarded_change(event_injector, registry, comes_back):
     seen = []
@@ -140,7 +133,6 @@ def test_own_status_write_does_not_hide_a_discarded_change(event_injector, regis
         assert seen == [0, 1, 2]
 
 
-@pytest.mark.rule("2.15")
 def test_update_filter_sees_a_discarded_change_with_the_next_event(event_injector, registry):
     seen = []
 
@@ -182,7 +174,6 @@ def test_discarded_add_is_reconciled_on_the_next_event(event_injector, registry)
     assert seen == [1]
 
 
-@pytest.mark.rule("6.5")
 @pytest.mark.parametrize("strategy", list(opkit.ConflictStrategy))
 def test_start_of_a_deletion_is_never_discarded(event_injector, registry, strategy):
 

@@ -109,7 +109,6 @@ def widgets(registry, event_injector, runs, deleted):
     return make
 
 
-@pytest.mark.rule("14.1")
 @MOVES
 @pytest.mark.parametrize("strategy", ["by-generation", "by-resource-version"])
 def test_new_preferred_version_is_adopted_without_reconciles_or_deletions(widgets, runs, deleted, old_stays, strategy):
@@ -128,7 +127,6 @@ def test_new_preferred_version_is_adopted_without_reconciles_or_deletions(widget
     assert runs == [("v2", "v2", 2)] and not deleted
 
 
-@pytest.mark.rule("14.1")
 def test_only_a_version_change_is_logged(widgets, caplog):
     op = widgets()
     op.settle()
@@ -140,7 +138,6 @@ def test_only_a_version_change_is_logged(widgets, caplog):
     assert len(caplog.messages) == 1 and "is now served as" in caplog.messages[0]
 
 
-@pytest.mark.rule("14.2")
 @MOVES
 def test_running_reconcile_finishes_in_its_version(widgets, runs, old_stays):
 
@@ -159,7 +156,6 @@ def test_running_reconcile_finishes_in_its_version(widgets, runs, old_stays):
     assert runs == [("v1", "v1", 1), ("v2", "v2", 2)] and op.get("widgets", "a").status == {"n": 2}
 
 
-@pytest.mark.rule("14.1")
 @MOVES
 def test_pending_requeue_survives_a_version_change(widgets, runs, old_stays):
 
@@ -179,7 +175,6 @@ def test_pending_requeue_survives_a_version_change(widgets, runs, old_stays):
     assert len(runs) == 2, "the memo says that this was the second run"
 
 
-@pytest.mark.rule("14.1")
 @MOVES
 def test_backoff_and_attempts_survive_a_version_change(widgets, old_stays):
     attempts = []
@@ -199,7 +194,6 @@ def test_backoff_and_attempts_survive_a_version_change(widgets, old_stays):
     assert attempts == [1, 2, 3]
 
 
-@pytest.mark.rule("14.8")
 @MOVES
 def test_finalizer_runs_once_after_a_version_change(widgets, registry, runs, deleted, old_stays):
     cleaned = []
@@ -239,7 +233,6 @@ def test_list_after_a_version_change_is_a_consistent_read(widgets, monkeypatch, 
     assert lists == [("v1", True), ("v2", False)]
 
 
-@pytest.mark.rule("14.1")
 def test_version_can_change_back_and_forth(widgets, runs, deleted):
     op = widgets()
     a = op.add("widgets", "a", spec={"n": 0})
@@ -256,7 +249,6 @@ def test_version_can_change_back_and_forth(widgets, runs, deleted):
     assert not deleted
 
 
-@pytest.mark.rule("14.1")
 def test_changes_during_a_version_change_are_reconciled(widgets, runs, deleted):
     op = widgets()
     a, b = (op.add("widgets", name, spec={"n": 1}) for name in "ab")
@@ -302,7 +294,6 @@ def test_manual_attach_uses_the_served_version(registry, event_injector):
 
 
 @pytest.mark.full(keep=2)
-@pytest.mark.rule("14.5")
 @pytest.mark.parametrize("when", ["before", "during", "after-a-change"])
 @pytest.mark.parametrize("gains", [True, False], ids=["gains", "loses"])
 def test_status_is_written_when_the_subresource_is_added_or_removed(widgets, runs, deleted, gains, when):
@@ -372,7 +363,6 @@ def write_status(registry, directly):
             patch.status["n"] = spec["n"]
 
 
-@pytest.mark.rule("14.5")
 @pytest.mark.parametrize("gains", [True, False], ids=["gains", "loses"])
 @DIRECTLY
 def test_status_is_resent_when_the_crd_changes_during_the_request(registry, event_injector, gains, directly):
@@ -391,7 +381,6 @@ def test_status_is_resent_when_the_crd_changes_during_the_request(registry, even
     assert op.get("widgets", "a").status == {"n": 2}
 
 
-@pytest.mark.rule("14.5")
 @DIRECTLY
 def test_status_is_retried_after_a_transient_subresource_404(registry, event_injector, directly):
     write_status(registry, directly)
@@ -410,7 +399,6 @@ def test_status_is_retried_after_a_transient_subresource_404(registry, event_inj
 ITEM = {"type": "object", "properties": {"text": {"type": "string"}, "state": {"type": "string", "default": "new"}}}
 
 
-@pytest.mark.rule("14.5")
 @pytest.mark.parametrize("loses", [False, True], ids=["without", "loses-it"])
 @pytest.mark.parametrize("item", [{"text": "a"}, {"text": "a", "junk": 1}], ids=["default", "pruned"])
 @pytest.mark.parametrize("type", ["merge", "json"])
@@ -611,7 +599,6 @@ def test_reconcile_from_before_a_scope_change_writes_nothing(widgets, runs):
     assert op.get("widgets", "a").status == {"n": 2}
 
 
-@pytest.mark.rule("14.8")
 @MOVES
 def test_secondaries_survive_a_version_change(registry, event_injector, old_stays):
     runs = []
@@ -648,7 +635,6 @@ def test_secondaries_survive_a_version_change(registry, event_injector, old_stay
     assert runs == [("m", [("example.com/v2", 2)]), ("other", [("example.com/v2", 3)])]
 
 
-@pytest.mark.rule("14.8")
 @MOVES
 def test_polls_survive_a_version_change(widgets, registry, runs, old_stays):
     values = {"a": 1}
@@ -708,7 +694,6 @@ def two_versions(event_injector, tmp_path, monkeypatch):
     return event_injector(tmp_path / "handlers.py"), rows
 
 
-@pytest.mark.rule("14.4")
 def test_two_pinned_versions_share_the_object_lock(two_versions):
     op, rows = two_versions
     a = op.add("widgets", "a", spec={"n": 1})
@@ -725,7 +710,6 @@ def test_two_pinned_versions_share_the_object_lock(two_versions):
     assert sorted(what for what, *_ in rows[1:]) == ["first gone", "second gone"]
 
 
-@pytest.mark.rule("8.10")
 def test_finalizer_that_kopfs_stands_in_for_runs_once_in_two_versions(two_versions):
     op, rows = two_versions
     with op.burst():
@@ -737,7 +721,6 @@ def test_finalizer_that_kopfs_stands_in_for_runs_once_in_two_versions(two_versio
     assert [what for what, *_ in rows] == ["clean"]
 
 
-@pytest.mark.rule("8.10")
 def test_finalizer_runs_once_when_the_other_watch_lags(two_versions):
     op, rows = two_versions
     a = op.add("widgets", "a", spec={"n": 1}, finalizers=["other.com/keeps"])

@@ -14,7 +14,6 @@ def decisions(op, web, what):
     return [line for line in op.explain(web) if line["what"] == what]
 
 
-@pytest.mark.rule("15.1")
 def test_event_records_which_filter_decided(webapps):
     op = webapps()
     web = op.add("webapps", "shop", spec={"n": 1})
@@ -26,7 +25,6 @@ def test_event_records_which_filter_decided(webapps):
     assert refused["accepted"] is False and refused["by"] not in ("", "every filter")
 
 
-@pytest.mark.rule("15.1")
 def test_an_update_records_its_generation_change(webapps):
     """Only updates that change the generation have the field, whether or not a filter accepts them."""
     op = webapps(on_update=opkit.filter.update(lambda new, old: new.spec["n"] != 3))
@@ -69,7 +67,6 @@ def test_cluster_scoped_object_is_explained_by_name_alone(event_injector, regist
     ]
 
 
-@pytest.mark.rule("4.9", "15.1")
 def test_request_records_when_it_is_due(webapps):
 
     async def reconcile(requeue, trigger):
@@ -84,7 +81,6 @@ def test_request_records_when_it_is_due(webapps):
     assert (again["due_in"], again["trigger"]) == (30, ["REQUEUE"])
 
 
-@pytest.mark.rule("15.4")
 def test_discarded_request_is_recorded(webapps):
     settings = Settings()
     settings.parallel.conflict = opkit.ConflictStrategy.DISCARD
@@ -100,7 +96,6 @@ def test_discarded_request_is_recorded(webapps):
     assert [line["added"] for line in decisions(op, web, "request")] == ["scheduled", "discarded"]
 
 
-@pytest.mark.rule("15.4")
 def test_skipped_reconcile_is_recorded_as_dropped(webapps):
     op = webapps(when=lambda body: body.spec.get("on", True))
     web = op.add("webapps", "shop")
@@ -112,7 +107,7 @@ def test_skipped_reconcile_is_recorded_as_dropped(webapps):
     assert {line["why"].partition(" <")[0] for line in decisions(op, web, "dropped")} == {"filtered out by"}
 
 
-@pytest.mark.rule("4.9", "11.4")
+@pytest.mark.rule("11.4")
 def test_standby_rejects_triggers(webapps):
     op = webapps()
     web = op.add("webapps", "shop")
@@ -126,7 +121,6 @@ def test_standby_rejects_triggers(webapps):
     assert op.trigger(web) is True
 
 
-@pytest.mark.rule("2.8")
 @pytest.mark.parametrize("strategy", [None, ReconcileStrategy.BY_RESOURCE_VERSION])
 def test_strategy_defaults_to_the_setting(webapps, strategy):
     settings = Settings()
@@ -140,7 +134,6 @@ def test_strategy_defaults_to_the_setting(webapps, strategy):
     assert len(op.calls()) == (1 if strategy is None else 2)
 
 
-@pytest.mark.rule("2.8")
 def test_controller_strategy_overrides_the_setting(webapps):
     settings = Settings()
     settings.reconcile.strategy = ReconcileStrategy.BY_RESOURCE_VERSION
@@ -152,7 +145,6 @@ def test_controller_strategy_overrides_the_setting(webapps):
     assert len(op.calls()) == 1
 
 
-@pytest.mark.rule("7.12")
 @pytest.mark.parametrize(("pause", "warned"), [(0.9, True), (1.0, False)])
 def test_changes_within_a_second_of_a_reconcile_count_as_a_loop(webapps, caplog, pause, warned):
     op = webapps(strategy=ReconcileStrategy.BY_RESOURCE_VERSION)

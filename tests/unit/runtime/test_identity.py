@@ -191,7 +191,6 @@ def test_finalizer_removal_does_not_affect_a_recreated_object(event_injector, re
     assert op.get(second).metadata["finalizers"] == ["other.io/keep"]
 
 
-@pytest.mark.rule("7.11")
 def test_field_manager_names_the_operator_and_controller(event_injector, registry):
 
     @opkit.startup(registry=registry)
@@ -223,7 +222,6 @@ def test_field_manager_names_the_operator_and_controller(event_injector, registr
     assert op.get("configmaps", "a-applied")["data"] == {"a": "b", "c": "d"}
 
 
-@pytest.mark.rule("7.11")
 def test_two_controllers_keep_their_applied_fields(event_injector, registry):
     for controller in ("one", "two"):
 

@@ -6,8 +6,6 @@ import pytest
 
 import opkit
 
-pytestmark = pytest.mark.rule("10.17")
-
 APPS = "apps.v1.example.com"
 
 HEADER = """

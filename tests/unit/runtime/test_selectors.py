@@ -44,7 +44,6 @@ def seen(registry):
     return calls
 
 
-@pytest.mark.rule("3.7")
 @BOTH
 def test_each_controller_reconciles_only_objects_matching_its_selector(event_injector, registry, seen, strategy):
     op = event_injector(registry, settings_for(strategy))
@@ -55,7 +54,6 @@ def test_each_controller_reconciles_only_objects_matching_its_selector(event_inj
     assert sorted(seen) == [("configured", "both"), ("configured", "one"), ("managed", "both")]
 
 
-@pytest.mark.rule("3.5")
 @BOTH
 def test_entering_a_selector_is_an_add_event(event_injector, registry, seen, strategy):
     op = event_injector(registry, settings_for(strategy))
@@ -67,7 +65,6 @@ def test_entering_a_selector_is_an_add_event(event_injector, registry, seen, str
     assert op.calls("managed")[0].trigger == {opkit.Trigger.ADDED}
 
 
-@pytest.mark.rule("3.5", "9.1")
 @BOTH
 def test_leaving_a_selector_calls_the_delete_handler_with_left_selector(event_injector, registry, seen, strategy):
     op = event_injector(registry, settings_for(strategy))
@@ -89,7 +86,6 @@ def test_deletion_of_a_selected_object_has_reason_deleted(event_injector, regist
     assert seen == [("managed", "a"), ("DELETED", "a")]
 
 
-@pytest.mark.rule("3.5")
 @BOTH
 def test_selector_changes_are_detected_by_a_relist(event_injector, registry, seen, strategy):
     op = event_injector(registry, settings_for(strategy))
@@ -105,7 +101,6 @@ def test_selector_changes_are_detected_by_a_relist(event_injector, registry, see
     assert sorted(seen) == [("LEFT_SELECTOR", "left"), ("managed", "entered")]
 
 
-@pytest.mark.rule("3.6")
 @BOTH
 def test_queued_request_is_dropped_when_the_object_leaves_the_selector(event_injector, registry, strategy):
     calls = []
@@ -128,7 +123,6 @@ def test_queued_request_is_dropped_when_the_object_leaves_the_selector(event_inj
     assert op.scheduled(web) == []
 
 
-@pytest.mark.rule("3.1", "3.2")
 def test_shared_uses_one_watch_and_per_controller_one_for_each_selector(event_injector, registry, seen):
     counts = {}
     for strategy in WatchStrategy:
@@ -138,7 +132,6 @@ def test_shared_uses_one_watch_and_per_controller_one_for_each_selector(event_in
     assert counts == {WatchStrategy.PER_CONTROLLER: 2, WatchStrategy.SHARED: 1}
 
 
-@pytest.mark.rule("3.2", "3.4")
 @pytest.mark.parametrize(
     "strategy, controllers, policy, cleans, narrowed",
     [
@@ -173,7 +166,6 @@ def test_selector_is_server_side_unless_sharing_or_finalizers_prevent_it(
     )
 
 
-@pytest.mark.rule("3.1")
 def test_equal_selectors_share_a_watch(event_injector, registry):
 
     @opkit.reconcile(*WIDGETS, label_selector="a=1,b=2", registry=registry)
@@ -191,7 +183,6 @@ def test_equal_selectors_share_a_watch(event_injector, registry):
     assert {call.controller for call in op.calls()} == {"one", "two"}
 
 
-@pytest.mark.rule("3.3")
 def test_field_selector_has_its_own_watch_in_shared_mode(event_injector, registry, seen):
 
     @opkit.reconcile(*WIDGETS, field_selector="metadata.name=special", registry=registry)
@@ -206,7 +197,6 @@ def test_field_selector_has_its_own_watch_in_shared_mode(event_injector, registr
     assert len(list(op._faults.streams("widgets"))) == 2
 
 
-@pytest.mark.rule("3.8", "5.2")
 @BOTH
 def test_controllers_never_reconcile_one_object_concurrently(event_injector, registry, strategy):
     running = []
@@ -229,7 +219,6 @@ def test_controllers_never_reconcile_one_object_concurrently(event_injector, reg
     assert max(most) == 1
 
 
-@pytest.mark.rule("3.7")
 @BOTH
 def test_controllers_retry_independently(event_injector, registry, strategy):
 
@@ -248,7 +237,6 @@ def test_controllers_retry_independently(event_injector, registry, strategy):
     assert [call.attempt for call in op.calls("bad")] == [1, 2, 3, 4, 5]
 
 
-@pytest.mark.rule("7.7")
 @BOTH
 def test_write_by_one_controller_triggers_the_other(event_injector, registry, strategy):
 
@@ -287,7 +275,6 @@ def cleaning(registry, calls):
         calls.append("clean")
 
 
-@pytest.mark.rule("8.11")
 @BOTH
 @pytest.mark.parametrize(
     ("policy", "expected_calls", "is_held"),
@@ -317,7 +304,6 @@ def test_on_leave_policy_applies_when_the_last_selector_stops_matching(
     assert calls == [*expected_calls, *(["clean"] if is_held else [])]
 
 
-@pytest.mark.rule("8.11")
 @BOTH
 @pytest.mark.parametrize("policy", ["detach", "finalize"])
 @pytest.mark.parametrize("conflict", ["wait", "discard", "requeue-after-delay"])
@@ -394,7 +380,6 @@ def test_selected_object_needs_no_selector_exit_check(event_injector, registry, 
     assert "Failed to remove the finalizers of unselected" not in caplog.text
 
 
-@pytest.mark.rule("8.11")
 @BOTH
 def test_finalizers_stay_while_another_selector_matches(event_injector, registry, strategy):
     calls = []
@@ -454,7 +439,6 @@ def test_selector_exit_sweep_runs_once_and_only_with_selectors(
     assert len(lists) == narrowed
 
 
-@pytest.mark.rule("3.8", "8.10")
 @BOTH
 def test_finalizer_runs_once_with_several_controllers(event_injector, registry, strategy):
     calls = []
@@ -524,7 +508,6 @@ def test_patch_from_a_stale_watch_does_not_reach_the_recreated_object(recreated)
     assert op.get(new).status == {"plain": 2, "selected": 2}
 
 
-@pytest.mark.rule("7.4")
 @pytest.mark.parametrize("position", [0, 1])
 def test_stale_watch_does_not_cause_a_needed_patch_to_be_skipped(lagging, position):
     op, hold = lagging
@@ -560,7 +543,6 @@ def test_leaving_a_field_selector_has_reason_left_selector(event_injector, regis
     assert handled == [str(opkit.DeleteReason.LEFT_SELECTOR)]
 
 
-@pytest.mark.rule("8.11")
 @BOTH
 @pytest.mark.parametrize("other", [None, "no", "yes"], ids=["alone", "no other matches", "another matches"])
 def test_leaving_a_field_selector_removes_finalizers_unless_still_selected(event_injector, registry, strategy, other):
@@ -655,7 +637,6 @@ def test_state_is_kept_while_another_watch_still_has_the_object(event_injector, 
     assert memos == ["managed"]
 
 
-@pytest.mark.rule("3.6", "12.7")
 @BOTH
 def test_unselected_object_cannot_be_triggered(event_injector, registry, seen, strategy):
     op = event_injector(registry, settings_for(strategy))

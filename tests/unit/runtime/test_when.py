@@ -51,7 +51,6 @@ REASONS = {
 }
 
 
-@pytest.mark.rule("2.17", "2.18")
 @pytest.mark.parametrize("reason", REASONS)
 def test_false_condition_blocks_every_trigger(op, calls, reason):
     web = op.add("webs", "a", spec={"n": 1, **({"again": 50} if reason == "requeue" else {})})
@@ -66,7 +65,6 @@ def test_false_condition_blocks_every_trigger(op, calls, reason):
     assert any("is_paused" in str(one) for one in op.explain(web)[-2:])
 
 
-@pytest.mark.rule("2.17")
 def test_false_condition_blocks_retries(event_injector, registry):
 
     @opkit.reconcile(*PRIMARY, when=~is_paused, registry=registry)
@@ -84,7 +82,6 @@ def test_false_condition_blocks_retries(event_injector, registry):
     assert [call.attempt for call in op.calls()] == [1, 1]
 
 
-@pytest.mark.rule("2.9")
 @pytest.mark.parametrize(
     "pause, resume",
     [
@@ -117,7 +114,6 @@ def test_change_that_makes_the_condition_true_passes_the_default_filters(event_i
     assert seen == [1, 2]
 
 
-@pytest.mark.rule("2.17")
 def test_object_created_paused_is_reconciled_on_unpause(op, calls):
     web = op.add("webs", "a", spec={"n": 1, "paused": True})
     op.settle()
@@ -127,7 +123,6 @@ def test_object_created_paused_is_reconciled_on_unpause(op, calls):
     assert calls == [1]
 
 
-@pytest.mark.rule("2.17")
 def test_condition_does_not_block_finalizers(event_injector, registry, calls):
     cleaned = []
 
@@ -163,7 +158,6 @@ def test_plan_shows_the_condition(registry, calls):
     assert plan.as_dict()["resources"][0]["controllers"][0]["when"] == "~is_paused"
 
 
-@pytest.mark.rule("2.17")
 def test_condition_is_checked_again_on_resync(event_injector, registry):
     state = {"open": False}
     is_open = opkit.filter.generic(lambda body: state["open"])
@@ -180,7 +174,6 @@ def test_condition_is_checked_again_on_resync(event_injector, registry):
     assert [call.trigger for call in op.calls()] == [{opkit.Trigger.RESYNC}]
 
 
-@pytest.mark.rule("2.9")
 @pytest.mark.parametrize("paused", [False, True])
 @pytest.mark.parametrize("change", ["status", "label"])
 def test_unchanged_condition_does_not_bypass_the_default_filters(op, calls, change, paused):
@@ -194,7 +187,6 @@ def test_unchanged_condition_does_not_bypass_the_default_filters(op, calls, chan
     assert calls == ([] if paused else [1]) and op.filtered(web)[-1].by == "default"
 
 
-@pytest.mark.rule("2.17")
 def test_filtered_out_request_records_its_trigger(op, calls):
     web = op.add("webs", "a", spec={"n": 1})
     op.drain()
@@ -242,7 +234,6 @@ def pause(op, web, is_paused=True):
     op.drain()
 
 
-@pytest.mark.rule("2.9")
 @pytest.mark.parametrize("default_filters", [True, False])
 def test_the_end_of_a_pause_passes_the_update_filter(event_injector, registry, default_filters):
     seen = []
@@ -265,7 +256,6 @@ def test_the_end_of_a_pause_passes_the_update_filter(event_injector, registry, d
 
 
 @pytest.mark.full(keep=2)
-@pytest.mark.rule("2.9", "2.19")
 @pytest.mark.parametrize("error", [RuntimeError, opkit.PermanentError])
 @pytest.mark.parametrize("during_a_run", [False, True])
 def test_a_pause_ends_the_failure_and_its_backoff(event_injector, registry, error, during_a_run):
@@ -290,7 +280,6 @@ def test_a_pause_ends_the_failure_and_its_backoff(event_injector, registry, erro
     assert [call.attempt for call in op.calls()[calls:]] == [1]
 
 
-@pytest.mark.rule("2.19")
 def test_the_finalizer_of_a_paused_object_counts_as_failing(event_injector, registry):
     opkit.reconcile(*PRIMARY, when=has_no_mark, registry=registry)(lambda: None)
 
@@ -307,7 +296,6 @@ def test_the_finalizer_of_a_paused_object_counts_as_failing(event_injector, regi
     assert op.metric("opkit_objects_failing") == 1
 
 
-@pytest.mark.rule("2.19")
 @pytest.mark.parametrize("has_active_controller", [False, True])
 def test_an_object_is_not_polled_while_all_its_controllers_pause_it(event_injector, registry, has_active_controller):
     polled, outside = [], {"size": 1}
@@ -357,7 +345,6 @@ def opt_in(event_injector, registry):
     return event_injector(registry)
 
 
-@pytest.mark.rule("2.17")
 def test_a_raising_condition_fails_the_run_until_it_is_true(opt_in, caplog):
     web = opt_in.add("webs", "a")
     before = opt_in.get(web)
@@ -372,7 +359,6 @@ def test_a_raising_condition_fails_the_run_until_it_is_true(opt_in, caplog):
     assert opt_in.get(web).status["seen"]
 
 
-@pytest.mark.rule("2.17")
 def test_an_object_fails_only_while_its_condition_raises(opt_in):
     web = opt_in.add("webs", "a")
     for value in (None, "false", None, "false"):
@@ -381,7 +367,6 @@ def test_an_object_fails_only_while_its_condition_raises(opt_in):
         assert opt_in.metric("opkit_objects_failing") == (value is None)
 
 
-@pytest.mark.rule("2.17")
 def test_a_raising_condition_blocks_no_deletion(opt_in):
     web = opt_in.add("webs", "a", labels={"opt-in": "true"})
     opt_in.drain()
@@ -393,7 +378,6 @@ def test_a_raising_condition_blocks_no_deletion(opt_in):
     assert not opt_in.exists(web)
 
 
-@pytest.mark.rule("2.17")
 def test_a_raising_event_filter_still_accepts_the_event(event_injector, registry):
     opkit.reconcile(*PRIMARY, generic=has_opted_in, registry=registry)(lambda: None)
     op = event_injector(registry)

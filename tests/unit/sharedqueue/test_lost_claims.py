@@ -9,8 +9,6 @@ import opkit
 from opkit import Registry, Role
 from tests.unit.sharedqueue.group import Group, settings
 
-pytestmark = pytest.mark.rule("19.11")
-
 APPS = "apps.v1.example.com"
 LOST = "Lost the claim of reconcile on default/shop in the shared queue; cancelling it and rejecting its writes."
 

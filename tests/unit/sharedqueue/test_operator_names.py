@@ -8,8 +8,6 @@ from opkit import Role
 from opkit._sharedqueue.backends.memory import MemoryBackend
 from tests.unit.sharedqueue.group import Group, add, settings
 
-pytestmark = pytest.mark.rule("19.13")
-
 SHOP, BLOG = settings(name="shop.example.com"), settings(name="blog.example.com")
 
 

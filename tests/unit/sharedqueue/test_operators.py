@@ -12,7 +12,6 @@ from opkit._endpoints.trigger_server import trigger
 from tests.unit.sharedqueue.group import Group, add, settings
 
 
-@pytest.mark.rule("19.7")
 def test_watchers_only_enqueue_and_workers_reconcile(group, runs):
     names = add(group, 50)
     group.advance(60)
@@ -26,7 +25,6 @@ def test_watchers_only_enqueue_and_workers_reconcile(group, runs):
     assert all(process.operator.statistics().objects == 0 for process in group.processes.values())
 
 
-@pytest.mark.rule("19.3")
 def test_long_reconciles_are_spread_across_workers(group, runs):
     runs.seconds = 100.0
     add(group, 12)
@@ -36,7 +34,6 @@ def test_long_reconciles_are_spread_across_workers(group, runs):
     assert len(runs.going_on) == 12
 
 
-@pytest.mark.rule("19.4")
 def test_claims_of_a_killed_worker_are_redelivered(group, runs):
     runs.seconds = 10.0
     names = add(group, 4)
@@ -51,7 +48,6 @@ def test_claims_of_a_killed_worker_are_redelivered(group, runs):
     assert sorted(runs.names) == sorted(2 * names)
 
 
-@pytest.mark.rule("19.4")
 def test_stopping_worker_releases_its_claims_immediately(group, runs):
     runs.seconds = 100.0
     names = add(group, 2)
@@ -87,7 +83,6 @@ def test_disconnected_worker_stops_before_another_starts(group, runs, since):
     assert runs.going_on == {"s000", "later"}
 
 
-@pytest.mark.rule("19.6")
 def test_changes_during_a_queue_outage_are_buffered(group, runs):
     group.watcher.is_cut = True
     group.start("a")
@@ -101,7 +96,6 @@ def test_changes_during_a_queue_outage_are_buffered(group, runs):
     assert readiness(group.operator).is_ready
 
 
-@pytest.mark.rule("19.6")
 def test_requests_beyond_the_buffer_limit_are_enqueued_again(registry, runs):
     with Group(registry, settings(queue__limit=3)) as group:
         group.watcher.is_cut = True
@@ -114,7 +108,6 @@ def test_requests_beyond_the_buffer_limit_are_enqueued_again(registry, runs):
         assert sorted(set(runs.names)) == names
 
 
-@pytest.mark.rule("19.6")
 def test_emptied_queue_is_refilled(group, runs):
     names = add(group, 5)
     group.advance(3)
@@ -126,7 +119,6 @@ def test_emptied_queue_is_refilled(group, runs):
     assert sorted(runs.names) == names
 
 
-@pytest.mark.rule("19.6")
 def test_reconciles_are_cancelled_before_an_emptied_queue_is_refilled(group, runs):
     runs.seconds = 100.0
     names = add(group, 4)
@@ -140,7 +132,6 @@ def test_reconciles_are_cancelled_before_an_emptied_queue_is_refilled(group, run
     assert sorted(runs.going_on) == names
 
 
-@pytest.mark.rule("19.4")
 def test_object_that_keeps_killing_workers_backs_off(registry, runs):
     """The first redeliveries are immediate, because most crashes have other causes."""
     runs.seconds = 10_000.0
@@ -180,7 +171,6 @@ def test_controllers_of_one_resource_do_not_overlap_across_workers(runs):
         assert sorted(runs.names) == sorted(2 * names)
 
 
-@pytest.mark.rule("19.2")
 def test_retries_and_requeues_continue_on_any_worker(runs):
     registry, seen = Registry(), []
 
@@ -213,7 +203,6 @@ def test_deleted_object_is_removed_from_the_queue(group, runs):
     assert group.waiting() == [names[0], names[2]]
 
 
-@pytest.mark.rule("19.7")
 def test_recreated_object_has_its_own_queue_entry(group, runs):
     add(group, 1)
     group.advance(3)
@@ -310,7 +299,6 @@ def test_one_process_can_watch_and_work(registry, runs):
         assert sorted(runs.names) == sorted(2 * names), "the startup run replaced the delayed trigger"
 
 
-@pytest.mark.rule("19.7")
 @pytest.mark.parametrize("role", [Role.WATCH, Role.WORK])
 def test_handlers_that_need_a_watch_are_rejected(role):
     registry = Registry()
@@ -334,7 +322,6 @@ def test_handlers_that_need_a_watch_are_rejected(role):
     assert registry.compile(settings(queue__strategy=opkit.shared_queue.memory()))
 
 
-@pytest.mark.rule("19.8")
 def test_trigger_is_acknowledged_only_after_it_is_enqueued(group, runs):
     add(group, 1)
     group.start("a")

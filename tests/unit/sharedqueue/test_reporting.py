@@ -11,8 +11,6 @@ from opkit._endpoints.metrics.samples import read
 from opkit._sharedqueue.backends.memory import MemoryBackend
 from tests.unit.sharedqueue.group import Group, add, settings
 
-pytestmark = pytest.mark.rule("19.12")
-
 APPS = "apps.v1.example.com"
 
 

@@ -75,7 +75,6 @@ def test_crd_beside_the_handlers_or_in_a_subfolder_is_used(injector, name):
         assert size(injector({name: DEFINITION})) == 3
 
 
-@pytest.mark.rule("10.13")
 @pytest.mark.parametrize(
     ("name", "content"),
     [

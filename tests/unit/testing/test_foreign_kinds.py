@@ -8,8 +8,6 @@ import pytest
 
 import opkit
 
-pytestmark = pytest.mark.rule("18.12")
-
 
 class Rule(pydantic.BaseModel):
     name: str

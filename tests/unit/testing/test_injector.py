@@ -273,7 +273,6 @@ def test_scheduled_lists_pending_runs_earliest_first(event_injector):
     assert len(op.scheduled(("webapps", "a"))) == 1
 
 
-@pytest.mark.rule("15.2")
 def test_filtered_events_writes_and_decisions_can_be_inspected(event_injector):
 
     async def writes(patch):
@@ -352,7 +351,6 @@ def test_kill_discards_the_running_handler_and_its_patch(event_injector):
     assert op.get(web).status == {"n": 1}
 
 
-@pytest.mark.rule("11.1")
 def test_runs_stop_without_leadership_and_resume_for_all_objects(op):
     op.add("webapps", "a")
     op.drain()
@@ -543,7 +541,6 @@ def test_unreported_internal_error_raises_on_close(monkeypatch):
         op.close()
 
 
-@pytest.mark.rule("10.8")
 def test_leaked_task_is_named_on_close():
     kept = []
 

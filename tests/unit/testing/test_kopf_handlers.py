@@ -606,7 +606,6 @@ def test_a_rejected_result_does_not_repeat_the_handler(event_injector, source):
     assert len(op.calls("created")) == 1
 
 
-@pytest.mark.rule("22.13")
 def test_handlers_run_after_a_lost_response_to_the_finalizer_patch(event_injector, source):
     op = event_injector(source(LIFECYCLE))
     op.fail("patch", "things").reply_lost()

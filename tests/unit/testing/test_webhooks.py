@@ -265,7 +265,6 @@ def test_change_during_a_call_is_reviewed_again(on, start):
 
 
 @pytest.mark.parametrize("policy", ["fail", "ignore"])
-@pytest.mark.rule("23.18")
 def test_unexpected_exception_fails_the_test(on, start, policy):
     @on.validate(*V1, on_failure=policy)
     def broken(spec):
@@ -276,7 +275,6 @@ def test_unexpected_exception_fails_the_test(on, start, policy):
     assert isinstance(raised.value.__cause__, KeyError)
 
 
-@pytest.mark.rule("23.18")
 def test_change_that_is_not_stored_fails_the_test(on, start):
     @on.mutate(*V1)
     def set_status(patch):
@@ -286,7 +284,6 @@ def test_change_that_is_not_stored_fails_the_test(on, start):
         start().add("webapps", "shop")
 
 
-@pytest.mark.rule("23.18")
 def test_mutation_that_is_not_idempotent_fails_the_test(on, start):
     @on.mutate(*V1)
     def add_sidecar(spec, patch):
@@ -296,7 +293,6 @@ def test_mutation_that_is_not_idempotent_fails_the_test(on, start):
         start().add("webapps", "shop", spec={})
 
 
-@pytest.mark.rule("23.18")
 def test_conversion_that_loses_data_fails_the_test(on, start):
     @on.convert("example.com", "webapps", from_="v1alpha1", to="v1")
     def to_v1(body):
@@ -387,7 +383,6 @@ def test_namespace_deletion_waits_for_the_webhook(on, start):
     ("watched", "checked"),
     [((), ["default", "team-a"]), (("team-*",), ["default", "team-a"]), (("default",), ["default"])],
 )
-@pytest.mark.rule("23.19")
 def test_default_namespaces(on, event_injector, watched, checked):
     seen = []
 
@@ -410,7 +405,6 @@ def test_default_namespaces(on, event_injector, watched, checked):
         (("default",), True, ["default", "kube-system", "team-a"]),
     ],
 )
-@pytest.mark.rule("23.19")
 def test_namespace_selector_only_narrows(on, event_injector, watched, all_namespaces, checked):
     seen = []
 

@@ -92,7 +92,6 @@ def make(loop, limit=2, takes=1.0, clock=LoopClock, **options):
     return Workshop(loop, task.result(), leader_state, takes)
 
 
-@pytest.mark.rule("5.2")
 def test_runs_of_one_object_never_overlap(workshop):
     shop = workshop(limit=4)
     controller = shop.controller("a")
@@ -131,7 +130,6 @@ def test_queue_that_joins_late_respects_held_locks(workshop):
     assert [(at, name) for at, name, _ in shop.started] == [(0, "a"), (1, "b")]
 
 
-@pytest.mark.rule("5.1")
 def test_concurrency_limit_is_reached_but_never_exceeded(workshop):
     shop = workshop(limit=3)
     controller = shop.controller("a")
@@ -142,7 +140,6 @@ def test_concurrency_limit_is_reached_but_never_exceeded(workshop):
     assert shop.coordinator.statistics().most_running == 3
 
 
-@pytest.mark.rule("3.8", "5.1")
 def test_controllers_share_the_concurrency_limit(workshop):
     shop = workshop(limit=2)
     for name in "ab":
@@ -153,7 +150,6 @@ def test_controllers_share_the_concurrency_limit(workshop):
     assert shop.most == 2 and len(shop.ended) == 10
 
 
-@pytest.mark.rule("5.2")
 def test_request_for_a_locked_object_uses_no_slot(workshop):
     shop = workshop(limit=2, takes=lambda key: 100.0 if key == "hot" else 1.0)
     controller = shop.controller("a")
@@ -169,7 +165,6 @@ def test_request_for_a_locked_object_uses_no_slot(workshop):
     assert sum(key == "hot" for _, _, key in shop.ended) == 2
 
 
-@pytest.mark.rule("5.3")
 def test_controllers_are_served_round_robin(workshop):
     shop = workshop(limit=1)
     busy, other = shop.controller("busy"), shop.controller("other")
@@ -181,7 +176,6 @@ def test_controllers_are_served_round_robin(workshop):
     assert [name for _, name, _ in shop.started[:6]] == ["busy", "other"] * 3
 
 
-@pytest.mark.rule("5.3")
 def test_urgent_queue_is_served_first(workshop):
     shop = workshop(limit=1)
     controller, urgent = shop.controller("a"), shop.controller("urgent", urgent=True)
@@ -194,7 +188,6 @@ def test_urgent_queue_is_served_first(workshop):
     assert [name for _, name, _ in shop.started] == ["a", "urgent", "urgent", "a", "a"]
 
 
-@pytest.mark.rule("4.7")
 def test_requests_run_in_order_of_due_time(workshop):
     shop = workshop()
     controller = shop.controller("a")
@@ -217,7 +210,6 @@ def test_delayed_request_runs_on_time_despite_earlier_runs(workshop):
     assert [(round(at, 3), key) for at, _, key in shop.started][-2:] == [(5, "later"), (7, "last")]
 
 
-@pytest.mark.rule("5.4")
 def test_wait_merges_requests_that_arrive_during_a_run(workshop):
     shop = workshop()
     controller = shop.controller("a")
@@ -229,7 +221,6 @@ def test_wait_merges_requests_that_arrive_during_a_run(workshop):
     assert [at for at, _, _ in shop.started] == [0, 1]
 
 
-@pytest.mark.rule("5.5")
 def test_discard_drops_and_counts_requests_that_arrive_during_a_run(workshop):
     shop = workshop(conflict=ConflictStrategy.DISCARD)
     controller = shop.controller("a")
@@ -240,7 +231,6 @@ def test_discard_drops_and_counts_requests_that_arrive_during_a_run(workshop):
     assert len(shop.started) == 1 and shop.coordinator.statistics().discarded == 1
 
 
-@pytest.mark.rule("5.6")
 def test_requeue_after_delay_postpones_requests_that_arrive_during_a_run(workshop):
     shop = workshop(conflict=ConflictStrategy.REQUEUE_AFTER_DELAY, requeue_delay=5.0)
     controller = shop.controller("a")
@@ -251,7 +241,6 @@ def test_requeue_after_delay_postpones_requests_that_arrive_during_a_run(worksho
     assert [at for at, _, _ in shop.started] == [0, 5.5]
 
 
-@pytest.mark.rule("5.7")
 @pytest.mark.parametrize("conflict", list(ConflictStrategy))
 def test_requeue_is_kept_under_every_conflict_strategy(workshop, conflict):
     shop = workshop(conflict=conflict)
@@ -263,7 +252,6 @@ def test_requeue_is_kept_under_every_conflict_strategy(workshop, conflict):
     assert [at for at, _, _ in shop.started] == [0, 1]
 
 
-@pytest.mark.rule("5.7")
 @pytest.mark.parametrize("conflict", list(ConflictStrategy))
 def test_deletion_and_urgent_requests_are_kept_under_every_conflict_strategy(workshop, conflict):
     shop = workshop(conflict=conflict)
@@ -279,7 +267,6 @@ def test_deletion_and_urgent_requests_are_kept_under_every_conflict_strategy(wor
     assert [(at, name) for at, name, _ in shop.started] == [(0, "a"), (1, "urgent"), (2, "a")]
 
 
-@pytest.mark.rule("5.7")
 @pytest.mark.parametrize("conflict", list(ConflictStrategy))
 def test_conflict_strategy_does_not_apply_to_queued_objects(workshop, conflict):
     shop = workshop(conflict=conflict, limit=1)
@@ -336,7 +323,6 @@ def test_keyboard_interrupt_propagates_and_releases_the_lock(workshop):
     assert isinstance(tasks[0].exception(), KeyboardInterrupt)
 
 
-@pytest.mark.rule("4.9")
 def test_close_rejects_requests_and_starts_no_runs(workshop):
     shop = workshop(limit=1)
     controller = shop.controller("a")
@@ -425,7 +411,6 @@ def test_cancelled_run_gets_limited_time_to_clean_up(workshop, takes, over):
     assert times == [over]
 
 
-@pytest.mark.rule("11.2")
 def test_suspend_cancels_runs_and_clears_the_queue(workshop):
     shop = workshop(limit=1)
     controller = shop.controller("a")
@@ -531,7 +516,6 @@ def test_invariants_hold_for_any_request_sequence(history, limit, seed, outcome)
     loop.close()
 
 
-@pytest.mark.rule("4.7")
 def test_timer_that_fires_early_is_rescheduled(workshop):
     """Event loops may fire early by up to their clock resolution."""
 
@@ -545,7 +529,6 @@ def test_timer_that_fires_early_is_rescheduled(workshop):
     assert shop.started == [(10, "a", "x")]
 
 
-@pytest.mark.rule("4.7")
 def test_timer_is_reused_while_the_next_due_time_is_unchanged(workshop):
     times = []
 

@@ -95,7 +95,6 @@ def child(resource):
     }[resource]
 
 
-@pytest.mark.rule("4.10", "19.10")
 @pytest.mark.parametrize("seconds", [0.02, 1.0])
 @pytest.mark.parametrize("limit", [1, 4, 10])
 @pytest.mark.full(keep=1)
@@ -113,7 +112,6 @@ def test_new_object_overtakes_the_initial_lists(app, start, limit, seconds):
     assert sorted(first + app.started) == ["new", *names]
 
 
-@pytest.mark.rule("4.10")
 @pytest.mark.parametrize("what", ["spec", "child", "deleted child", "deletion", "trigger", "relist", "child's relist"])
 @pytest.mark.full(keep=2)
 def test_change_overtakes_the_initial_list(app, start, what):
@@ -140,7 +138,6 @@ def test_change_overtakes_the_initial_list(app, start, what):
     assert app.ahead_of(last.name, op) <= 2
 
 
-@pytest.mark.rule("4.10")
 def test_list_of_a_new_namespace_has_low_priority(app, event_injector):
     app.handle(owns=["configmaps"])
     op = event_injector(app.registry, settings(parallel__limit=1), namespaces=["team-*"])
@@ -156,7 +153,6 @@ def test_list_of_a_new_namespace_has_low_priority(app, event_injector):
 
 
 @pytest.mark.full
-@pytest.mark.rule("4.10")
 def test_change_overtakes_resyncs(app, start):
     app.handle(resync=20)
     op = start()
@@ -166,7 +162,6 @@ def test_change_overtakes_resyncs(app, start):
     assert app.ahead_of("new", op) == 0
 
 
-@pytest.mark.rule("4.10")
 def test_first_successful_poll_keeps_the_low_priority(app, event_injector):
     app.handle()
     values = {}
@@ -191,7 +186,6 @@ def condition(generation):
     return {"type": f"Seen{generation}", "status": "True", "observedGeneration": generation}
 
 
-@pytest.mark.rule("4.11")
 @pytest.mark.parametrize(
     ("status", "is_first"),
     [
@@ -216,7 +210,6 @@ def test_listed_object_goes_first_if_it_is_behind(app, start, status, is_first):
     assert (app.ahead_of("subject", op) == 0) is is_first
 
 
-@pytest.mark.rule("4.11")
 def test_status_write_without_a_status_subresource_is_not_behind(app, event_injector):
     app.handle()
     op = event_injector(app.registry, settings(parallel__limit=1))
@@ -236,7 +229,6 @@ def fail(name):
     raise opkit.TemporaryError("not yet", delay=1)
 
 
-@pytest.mark.rule("4.12")
 @pytest.mark.parametrize("result", [fail, lambda name: opkit.success(requeue_after=1)], ids=["retry", "requeue"])
 @pytest.mark.full(keep=2)
 def test_retries_and_requeues_keep_their_priority(app, start, result):
@@ -250,7 +242,6 @@ def test_retries_and_requeues_keep_their_priority(app, start, result):
     assert app.ahead_of("new", op) <= 2
 
 
-@pytest.mark.rule("4.12")
 @pytest.mark.parametrize("how", ["own requeue", "other's requeue", "write"])
 @pytest.mark.full(keep=1)
 def test_runs_that_a_low_priority_run_causes_are_low(app, event_injector, how):
@@ -272,7 +263,6 @@ def test_runs_that_a_low_priority_run_causes_are_low(app, event_injector, how):
 
 
 @pytest.mark.full(keep=2)
-@pytest.mark.rule("4.12")
 @pytest.mark.parametrize("how", ["retry meets a low requeue", "requeue after the run"])
 def test_follow_up_of_a_new_object_stays_high(app, start, how):
     failed = []
@@ -296,7 +286,6 @@ def test_follow_up_of_a_new_object_stays_high(app, start, how):
     assert app.ahead_of("new", op) <= 8
 
 
-@pytest.mark.rule("4.10")
 def test_first_polled_value_of_a_new_object_is_high(app, event_injector):
     app.handle()
     reconciled = set()
@@ -316,7 +305,6 @@ def test_first_polled_value_of_a_new_object_is_high(app, event_injector):
     assert app.ahead_of("new", op) <= 20
 
 
-@pytest.mark.rule("4.12")
 def test_write_of_a_delete_handler_triggers_a_high_priority_run(app, event_injector):
     app.handle()
 
@@ -331,7 +319,6 @@ def test_write_of_a_delete_handler_triggers_a_high_priority_run(app, event_injec
     assert app.ahead_of(OLD[-1], op) <= 3
 
 
-@pytest.mark.rule("4.13", "19.10")
 def test_overdue_requeues_in_a_shared_queue_have_low_priority_after_a_restart(app):
     app.handle(owns=["configmaps"])
     app.seconds, app.result = lambda name: 0.01, lambda name: opkit.success(requeue_after=100)
@@ -349,7 +336,6 @@ def test_overdue_requeues_in_a_shared_queue_have_low_priority_after_a_restart(ap
         assert app.ahead_of("new", op) <= 2
 
 
-@pytest.mark.rule("4.13")
 def test_raised_object_is_ordered_by_the_time_of_its_change(app, start):
     app.handle()
     app.seconds = lambda name: 10.0
@@ -366,7 +352,6 @@ def test_raised_object_is_ordered_by_the_time_of_its_change(app, start):
     assert app.started[:5] == [OLD[0], "a", OLD[30], OLD[20], "b"]
 
 
-@pytest.mark.rule("4.13")
 def test_trigger_for_later_neither_raises_nor_delays_a_listed_object(app, start):
     app.handle()
     op = start()
@@ -376,7 +361,6 @@ def test_trigger_for_later_neither_raises_nor_delays_a_listed_object(app, start)
     assert app.ahead_of(OLD[30], op) > 20
 
 
-@pytest.mark.rule("4.13")
 def test_change_during_a_low_priority_run_is_high(app, start):
     app.handle()
     app.result = lambda name: opkit.success(requeue_after=0)
@@ -387,7 +371,7 @@ def test_change_during_a_low_priority_run_is_high(app, start):
     assert app.ahead_of(OLD[0], op) <= 1
 
 
-@pytest.mark.rule("4.13", "11.4", "19.10")
+@pytest.mark.rule("11.4")
 def test_objects_with_a_requeue_have_low_priority_after_a_restart(app, start):
     app.handle()
     app.result = lambda name: opkit.success(requeue_after=3600)
@@ -407,7 +391,6 @@ def flood(app, op, count, **body):
     populate(op, [f"live{number}" for number in range(count)], **body)
 
 
-@pytest.mark.rule("5.10", "19.10")
 @pytest.mark.parametrize(("live", "low"), [(1.0, 1.0), (7.0, 0.6), (0.6, 7.0)])
 @pytest.mark.parametrize("limit", [5, 10, 23])
 @pytest.mark.parametrize("controllers", [1, 2])
@@ -428,7 +411,6 @@ def test_low_priority_gets_a_fifth_of_the_slots(app, start, controllers, limit, 
         assert sum(name.startswith("old") for name in app.running) == limit // 5
 
 
-@pytest.mark.rule("5.10", "19.10")
 @pytest.mark.parametrize(("live", "low"), [(1.0, 1.0), (5.0, 0.01), (0.1, 5.0)])
 @pytest.mark.full(keep=2)
 def test_low_priority_gets_every_fifth_run_of_a_single_slot(app, start, live, low):
@@ -443,7 +425,6 @@ def test_low_priority_gets_every_fifth_run_of_a_single_slot(app, start, live, lo
     assert [after - before for before, after in itertools.pairwise(lows[-6:])] == [5] * 5
 
 
-@pytest.mark.rule("5.10")
 def test_delete_handlers_do_not_starve_low_priority(app, event_injector):
     app.handle()
 
@@ -459,7 +440,7 @@ def test_delete_handlers_do_not_starve_low_priority(app, event_injector):
     assert app.ahead_of(OLD[1], op) == 4
 
 
-@pytest.mark.rule("11.4", "11.10")
+@pytest.mark.rule("11.4")
 @pytest.mark.parametrize("mode", ["single", "warm shards", "cold shards"])
 @pytest.mark.full(keep=1)
 def test_failover_starts_outstanding_work_and_changes_first(app, replicas, mode):
@@ -500,7 +481,6 @@ def test_explain_and_status_report_the_priority(app, event_injector):
     assert ["at low priority" in _controller_state(one, found) for one in rows] == [False, True, False]
 
 
-@pytest.mark.rule("4.8")
 def test_subclass_of_the_default_queue_inherits_the_priorities(app, event_injector):
     taken = []
 
@@ -521,7 +501,6 @@ def test_subclass_of_the_default_queue_inherits_the_priorities(app, event_inject
 
 
 @pytest.mark.full
-@pytest.mark.rule("19.10")
 def test_backend_without_low_limit_serves_both_priorities(app, event_injector):
     class Custom(MemoryBackend):
         async def take(self, resource, controller, limit, *, holder, hold):

@@ -147,7 +147,6 @@ def test_cancelled_heap_entries_are_bounded():
     assert queue.statistics().stale <= 100
 
 
-@pytest.mark.rule("4.7")
 def test_requests_with_equal_due_times_are_fifo():
     for count in (4, 200):
         queue, keys = InMemoryQueue(), [str(number * 7 % count) for number in range(count)]
@@ -163,7 +162,6 @@ def test_request_is_taken_only_once():
     assert queue.take(0.0) is None and len(queue) == 0
 
 
-@pytest.mark.rule("4.4")
 @pytest.mark.parametrize("held_first", [True, False], ids=["held, then added", "added, then held"])
 def test_request_of_a_held_key_waits_for_its_release(held_first):
     queue = InMemoryQueue()

@@ -84,7 +84,6 @@ def registry():
     return opkit.Registry()
 
 
-@pytest.mark.rule("4.8")
 def test_custom_queue_determines_the_reconcile_order(event_injector, registry):
     names = []
 
@@ -105,7 +104,6 @@ def test_custom_queue_determines_the_reconcile_order(event_injector, registry):
     assert names == ["b", "c", "a"]
 
 
-@pytest.mark.rule("4.8")
 def test_custom_queue_rejects_a_second_controller(registry):
     """A custom queue cannot distinguish controllers."""
 

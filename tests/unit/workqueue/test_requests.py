@@ -33,32 +33,27 @@ def both_ways(one, other):
     yield merged(other(), one())[0]
 
 
-@pytest.mark.rule("4.2")
 @pytest.mark.parametrize("first, second, due, earlier", [(5, 2, 2, True), (2, 5, 2, False), (2, 2, 2, False)])
 def test_the_earlier_due_time_wins(first, second, due, earlier):
     request_, moved = merged(request(first, MODIFIED), request(second, MODIFIED))
     assert (request_.due, moved) == (due, earlier)
 
 
-@pytest.mark.rule("4.2")
 def test_triggers_are_the_union():
     assert merged(request(0, ADDED), request(0, MODIFIED, REQUEUE))[0].triggers == {ADDED, MODIFIED, REQUEUE}
 
 
-@pytest.mark.rule("4.2")
 def test_resync_trigger_is_dropped_when_merged_with_another():
     assert merged(request(100, RESYNC), request(0, MODIFIED))[0].triggers == {MODIFIED}
     assert merged(request(100, RESYNC), request(50, RESYNC))[0].triggers == {RESYNC}
 
 
-@pytest.mark.rule("4.2")
 def test_latest_body_is_kept():
     request_ = merged(request(0, ADDED, body={"v": 1}), request(0, MODIFIED, body={"v": 2}))[0]
     assert request_.body == {"v": 2}
     assert merged(request_, request(0, REQUEUE))[0].body == {"v": 2}
 
 
-@pytest.mark.rule("4.3")
 def test_attempts_are_kept_without_a_new_generation():
     for left in both_ways(
         lambda: request(10, RETRY, attempt=4, generation=2), lambda: request(0, MODIFIED, generation=2)
@@ -66,7 +61,6 @@ def test_attempts_are_kept_without_a_new_generation():
         assert left.attempt == 4
 
 
-@pytest.mark.rule("4.3")
 def test_new_generation_resets_attempts_and_backoff():
     for left in both_ways(
         lambda: request(300, RETRY, attempt=4, generation=2, conflicts=2),
@@ -89,7 +83,6 @@ def test_requeue_does_not_reset_exhausted_attempts():
         assert (left.attempt, left.due, left.retry_due) == (6, 0, None)
 
 
-@pytest.mark.rule("6.4")
 def test_event_advances_a_retry_once():
     for left in both_ways(
         lambda: request(100, RETRY, attempt=2, generation=1), lambda: request(5, MODIFIED, generation=1)
@@ -97,7 +90,6 @@ def test_event_advances_a_retry_once():
         assert (left.due, left.attempt, left.retry_due, left.backoff_shortened) == (5, 2, 100, True)
 
 
-@pytest.mark.rule("6.4")
 def test_further_events_wait_for_the_retry():
     for left in both_ways(
         lambda: request(100, RETRY, attempt=2, generation=1, backoff_shortened=True),
@@ -106,7 +98,6 @@ def test_further_events_wait_for_the_retry():
         assert (left.due, left.attempt) == (100, 2)
 
 
-@pytest.mark.rule("6.4")
 @pytest.mark.parametrize("wish", [REQUEUE, MANUAL])
 def test_requeue_and_manual_trigger_always_advance_a_retry(wish):
     left = merged(request(100, RETRY, attempt=2, backoff_shortened=True), request(5, wish))[0]
@@ -123,7 +114,6 @@ def test_manual_trigger_resets_exhausted_attempts():
         assert (left.attempt, left.due) == (1, 0)
 
 
-@pytest.mark.rule("6.7")
 @pytest.mark.parametrize("trigger, attempt", [(MODIFIED, 1), (REQUEUE, 6), (RESYNC, 6)])
 def test_change_resets_exhausted_attempts_for_kinds_without_generation(trigger, attempt):
     for left in both_ways(lambda: request(36_000, RESYNC, attempt=6), lambda: request(0, trigger)):
@@ -180,7 +170,6 @@ def test_known_generation_is_kept_over_none():
         assert left.generation == 2
 
 
-@pytest.mark.rule("4.3")
 @pytest.mark.parametrize("generation", [1, 3, 4])
 def test_any_different_generation_resets_the_attempts(generation):
     """It can decrease after etcd is restored from a backup."""
@@ -190,7 +179,6 @@ def test_any_different_generation_resets_the_attempts(generation):
         assert (left.attempt, left.due) == (1, 0)
 
 
-@pytest.mark.rule("6.5")
 def test_start_of_a_deletion_skips_the_backoff():
     for left in both_ways(
         lambda: request(300, RETRY, attempt=4, backoff_shortened=True, retry_due=300.0),

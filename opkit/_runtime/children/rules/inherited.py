@@ -1,4 +1,4 @@
-"""Keep other tools from deleting a child because it has its owner's labels and annotations (rule 7.38). No I/O."""
+"""Keep other tools from deleting a child because it has its owner's labels and annotations. No I/O."""
 
 from collections.abc import Collection, Mapping
 

@@ -130,7 +130,7 @@ def _check_target(manifest: Raw, verb: str) -> None:
 
 
 def check_selectors(manifest: Raw, verb: str) -> None:
-    """Raise `ValueError` for a `None` in `matchLabels`, because omitting it would widen the selector (rule 7.24)."""
+    """Raise `ValueError` for a `None` in `matchLabels`, because omitting it would widen the selector."""
     if not may_have_null(manifest):
         return
     own_selector = _OWN_SELECTORS.get((str(manifest.get("apiVersion")), str(manifest.get("kind"))))

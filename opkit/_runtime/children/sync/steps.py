@@ -1,7 +1,7 @@
 """
 Write the children of the handled object, and prune those that are no longer listed.
 
-See rules 13.13 to 13.19 in the specification.
+See rules 13.14 to 13.18 in the specification.
 """
 
 import asyncio

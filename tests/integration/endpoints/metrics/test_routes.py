@@ -91,7 +91,6 @@ def test_bucket_bounds_are_formatted_as_in_go(operator):
     assert 'workqueue_queue_duration_seconds_bucket{controller="widgets",le="1e-08",name="widgets"} 0.0' in text
 
 
-@pytest.mark.rule("16.8")
 def test_metrics_have_their_declared_types_and_labels(operator):
     [(_, _, text)] = scrape(operator)
     found = {family.name: family for family in text_string_to_metric_families(text)}

@@ -25,7 +25,6 @@ def test_listener_serves_the_certificate_from_its_folder(make_endpoint, write_pa
     asyncio.run(main())
 
 
-@pytest.mark.rule("16.4")
 def test_rotated_certificate_is_loaded_and_an_invalid_one_is_ignored(write_pair, tmp_path, caplog):
     first = write_pair(tmp_path)
     certificates = Certificates(tmp_path)
@@ -51,7 +50,6 @@ def test_rotated_certificate_is_loaded_and_an_invalid_one_is_ignored(write_pair,
     assert caplog.text.count("keeping the previous one") == 1
 
 
-@pytest.mark.rule("16.4")
 def test_certificate_files_are_read_every_ten_seconds(write_pair, tmp_path):
     write_pair(tmp_path)
     loop, before = VirtualLoop(), reads.total

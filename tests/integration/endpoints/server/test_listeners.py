@@ -22,7 +22,6 @@ async def request(address, path, method="GET"):
         return answer.status, await answer.text()
 
 
-@pytest.mark.rule("16.1")
 def test_endpoints_with_the_same_address_share_a_listener(make_endpoint):
     place = ("127.0.0.1", free_port())
     endpoints = [make_endpoint("/a", "health", address=place), make_endpoint("/b", "metrics", address=place)]
@@ -46,7 +45,6 @@ def test_endpoints_on_port_0_get_separate_ports(make_endpoint):
     asyncio.run(main())
 
 
-@pytest.mark.rule("16.1")
 def test_duplicate_path_on_one_address_names_both_options(make_endpoint):
     endpoints = [
         make_endpoint("/x", option=option, address=("127.0.0.1", 8080)) for option in ("--liveness", "--metrics")
@@ -55,7 +53,6 @@ def test_duplicate_path_on_one_address_names_both_options(make_endpoint):
         group_by_address(endpoints)
 
 
-@pytest.mark.rule("16.1")
 def test_shared_port_requires_the_same_tls_settings(make_endpoint, tmp_path):
     place = ("127.0.0.1", 8080)
     endpoints = [

@@ -3,8 +3,6 @@
 import asyncio
 import re
 
-import pytest
-
 from opkit._endpoints.dashboard.routes import document, route_group
 from tests.integration.endpoints.status.test_routes import served
 from tests.support.tokens import accept_secret
@@ -12,7 +10,6 @@ from tests.support.tokens import accept_secret
 LARGEST = 60_000
 
 
-@pytest.mark.rule("16.11")
 def test_document_is_small_and_self_contained():
     text = document("n0nce")
     assert len(text.encode()) <= LARGEST
@@ -20,7 +17,6 @@ def test_document_is_small_and_self_contained():
     assert re.findall(r"<(?:script|link|img)[^>]+(?:src|href)=.{6}", text) == ['<link rel="icon" href="data:']
 
 
-@pytest.mark.rule("16.11")
 def test_content_security_policy_has_a_new_nonce_per_response():
 
     async def main():

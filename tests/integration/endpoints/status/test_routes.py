@@ -105,7 +105,6 @@ def test_only_get_and_head_are_allowed():
     asyncio.run(main())
 
 
-@pytest.mark.rule("16.5")
 @pytest.mark.parametrize("path", ["/sign-in", *PATHS])
 def test_each_path_checks_the_host_and_the_token(path):
 
@@ -119,7 +118,6 @@ def test_each_path_checks_the_host_and_the_token(path):
     asyncio.run(main())
 
 
-@pytest.mark.rule("16.5")
 def test_sign_in_cookie_authenticates_requests_and_event_streams():
 
     async def main():
@@ -137,7 +135,6 @@ def test_sign_in_cookie_authenticates_requests_and_event_streams():
     asyncio.run(main())
 
 
-@pytest.mark.rule("16.5")
 @pytest.mark.parametrize("status", [403, 429, 500])
 def test_event_stream_closes_when_its_token_is_no_longer_accepted(monkeypatch, status):
     """The holder of a revoked token can cause a 429, and a removed token file gives a 500."""
@@ -159,7 +156,6 @@ def test_event_stream_closes_when_its_token_is_no_longer_accepted(monkeypatch, s
     asyncio.run(main())
 
 
-@pytest.mark.rule("16.5")
 def test_event_stream_closes_when_its_token_file_is_replaced(monkeypatch, tmp_path):
     monkeypatch.setattr(module, "_RECHECK_INTERVAL", 0.01)
     replace_token(tmp_path / "token", "old")

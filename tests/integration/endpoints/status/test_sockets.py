@@ -17,7 +17,6 @@ def places(tmp_path, monkeypatch):
     return tmp_path
 
 
-@pytest.mark.rule("16.5")
 def test_socket_directory_is_private_regardless_of_umask():
     before = os.umask(0)
     try:

@@ -184,7 +184,6 @@ REJECTED = {
 
 
 @pytest.mark.parametrize("case", REJECTED)
-@pytest.mark.rule("23.12")
 def test_bad_request_is_rejected_without_quoting_it(served, caplog, case):
     expected, body, options = REJECTED[case]
 
@@ -200,7 +199,6 @@ def test_bad_request_is_rejected_without_quoting_it(served, caplog, case):
 
 @pytest.mark.parametrize("form", ["length", "chunked", "gzip"])
 @pytest.mark.parametrize(("size", "expected"), [(MAX_BODY, 200), (MAX_BODY + 1, 413)])
-@pytest.mark.rule("23.12")
 def test_body_is_limited_to_7_mib(served, form, size, expected):
     body = gzip.compress(of_size(size), 1) if form == "gzip" else of_size(size)
     headers = {"length": {**JSON, "Content-Length": str(size)}, "chunked": JSON, "gzip": GZIP}[form]
@@ -215,7 +213,6 @@ def test_oversized_body_is_rejected_before_it_is_complete(served):
     assert served.run(scenario).startswith("HTTP/1.1 413")
 
 
-@pytest.mark.rule("23.12")
 def test_slow_body_times_out(served):
     text = served.run(lambda: served.send_raw("Content-Length: 9999", review(), query="?timeout=50ms"))
     assert text.startswith("HTTP/1.1 408") and SECRET not in text
@@ -230,7 +227,6 @@ def test_slow_body_times_out(served):
         ("Content-Length: x", [SECRET.encode()]),
     ],
 )
-@pytest.mark.rule("23.12")
 def test_invalid_http_is_not_quoted(served, headers, parts):
     text = served.run(lambda: served.send_raw(headers, *parts, query="?timeout=500ms"))
     # aiohttp does not report a broken chunk to a handler that is already reading.
@@ -259,7 +255,6 @@ def test_internal_error_is_logged_without_its_message(served, caplog):
     assert f"A request for {PATH} failed with ValueError" in caplog.text
 
 
-@pytest.mark.rule("23.13")
 def test_busy_threads_do_not_delay_webhooks(served):
     busy = []
 

@@ -71,7 +71,6 @@ def test_unknown_kind_error_names_the_kind(tmp_path):
         asyncio.run(manifests.apply(new_store(), manifests.load([path])))
 
 
-@pytest.mark.rule("10.13")
 @pytest.mark.parametrize(
     ("text", "where"),
     [

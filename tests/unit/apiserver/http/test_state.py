@@ -91,7 +91,6 @@ def test_a_default_that_was_added_to_a_crd_survives_a_restart(store, tmp_path):
         assert shops.decode(one.get(shops, "corner", "default"))["spec"] == {"size": 1, "floor": 2}
 
 
-@pytest.mark.rule("10.13")
 def test_a_stored_generation_keeps_counting_although_its_kind_has_none(store, tmp_path):
     path = tmp_path / "state"
     body = {"apiVersion": "node.k8s.io/v1", "kind": "RuntimeClass", "metadata": {"name": "old"}, "handler": "a"}

@@ -6,7 +6,6 @@ from opkit._cli.supervisor import supervisor
 from opkit._cli.supervisor.supervisor import RestartBackoff
 
 
-@pytest.mark.rule("10.12")
 def test_restart_backoff_grows_and_resets_after_a_long_run():
     pauses = RestartBackoff()
     found = [pauses.after(1) for _ in range(8)]

@@ -25,7 +25,6 @@ EDITS = [
 ]
 
 
-@pytest.mark.rule("7.1")
 @pytest.mark.parametrize("shortcut", SHORTCUTS)
 @pytest.mark.parametrize("raw", BODIES)
 def test_an_edit_changes_the_body_and_a_read_does_not(raw, shortcut):

@@ -70,7 +70,6 @@ def test_may_equal_compares_selectors_without_discovery(one, other, expected):
     assert first.may_equal(second) is expected and second.may_equal(first) is expected
 
 
-@pytest.mark.rule("10.1")
 @pytest.mark.parametrize(
     "words, said",
     [

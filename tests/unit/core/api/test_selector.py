@@ -7,7 +7,6 @@ from opkit._core.api.selector import FieldSelector, LabelSelector
 LABELS = {"app": "web", "tier": "front", "weight": "7", "example.com/owner": "me", "empty": ""}
 
 
-@pytest.mark.rule("3.2")
 @pytest.mark.parametrize(
     ("text", "expected"),
     [

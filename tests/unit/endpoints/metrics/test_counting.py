@@ -47,7 +47,6 @@ def counted(op, name):
     return op.metric(f"controller_runtime_{name}", controller="widgets")
 
 
-@pytest.mark.rule("16.9")
 def test_reconciles_are_counted_by_result(op):
     op.add("widgets", "a")
     op.add("widgets", "b", spec={"end": "error"})
@@ -69,7 +68,6 @@ def test_requeue_after_zero_counts_as_requeue(event_injector):
     assert (total(op, "requeue"), total(op, "success")) == (2, 1)
 
 
-@pytest.mark.rule("16.9")
 def test_permanent_error_counts_as_an_error_and_as_terminal(op):
     op.add("widgets", "a", spec={"end": "for good"})
     op.drain()
@@ -101,7 +99,6 @@ def test_conflict_counts_as_a_non_terminal_error(op):
     assert counted(op, "reconcile_errors_total") == 1 and counted(op, "terminal_reconcile_errors_total") == 0
 
 
-@pytest.mark.rule("16.9")
 def test_skipped_run_is_not_counted_as_a_reconcile(event_injector):
 
     def reconcile(): ...
@@ -113,7 +110,6 @@ def test_skipped_run_is_not_counted_as_a_reconcile(event_injector):
     assert op.metric("opkit_runs_total", outcome="skipped") == 1
 
 
-@pytest.mark.rule("16.9")
 def test_cancelled_run_is_not_counted_as_a_reconcile(event_injector):
 
     async def reconcile():
@@ -159,7 +155,6 @@ def queue(op, name):
     return op.metric(f"workqueue_{name}", name="widgets")
 
 
-@pytest.mark.rule("16.9")
 @pytest.mark.full
 def test_queue_depth_excludes_scheduled_resyncs(op):
     for number in range(1000):
@@ -265,7 +260,6 @@ def test_terminating_objects_are_counted_until_they_are_finalized(event_injector
     assert (op.metric("opkit_objects_terminating"), op.metric("opkit_objects")) == (0, 0)
 
 
-@pytest.mark.rule("16.8")
 @pytest.mark.full
 def test_a_thousand_objects_give_as_many_series_as_one(event_injector):
     """No label may contain an object's name, namespace or error message."""
@@ -298,7 +292,6 @@ def test_a_thousand_objects_give_as_many_series_as_one(event_injector):
     assert series(1000) == series(1)
 
 
-@pytest.mark.rule("16.8")
 def test_counters_survive_deleting_and_recreating_the_crd(op):
     op.add("widgets", "a")
     op.drain()

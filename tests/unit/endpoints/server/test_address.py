@@ -5,7 +5,6 @@ import pytest
 from opkit._endpoints.server.address import Address, parse_address, parse_url
 
 
-@pytest.mark.rule("16.1")
 @pytest.mark.parametrize(
     ("text", "place", "shown"),
     [

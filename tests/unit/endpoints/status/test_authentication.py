@@ -37,7 +37,6 @@ HOSTS = [
 ]
 
 
-@pytest.mark.rule("16.5")
 @pytest.mark.parametrize(("host", "status"), HOSTS)
 def test_host_header_must_be_loopback_or_allowed(host, status):
     """This prevents DNS rebinding."""
@@ -57,7 +56,6 @@ def test_configured_token_is_required_as_a_bearer_token(tmp_path):
     assert [check_request(guard, token=one) for one in (None, "wrong", "secret ", "sécret")] == [401, 401, None, 401]
 
 
-@pytest.mark.rule("16.5")
 def test_client_is_rate_limited_after_ten_wrong_tokens_a_minute():
     guard = Authenticator(check_token=accept_secret)
     assert [check_request(guard, token="wrong", now=float(now)) for now in range(11)] == [401] * 10 + [429]
@@ -109,7 +107,6 @@ def test_number_of_tracked_clients_is_bounded():
     assert len(guard._wrong) == 1000
 
 
-@pytest.mark.rule("16.5")
 def test_session_cookie_hides_the_token_and_expires_after_12_hours():
     guard = Authenticator(check_token=accept_secret)
     cookie, *attributes = guard.cookie(headers_of(token="secret"), 0.0).split("; ")
@@ -158,7 +155,6 @@ def test_oldest_session_is_evicted_at_the_limit():
     assert [check_request(guard, cookie=cookies[number]) for number in (0, 1, 1000)] == [401, None, None]
 
 
-@pytest.mark.rule("16.5")
 def test_session_ends_when_its_token_is_revoked():
     refused = []
 

@@ -33,7 +33,6 @@ def turns(monkeypatch):
     return found
 
 
-@pytest.mark.rule("16.12")
 def test_listing_objects_yields_to_the_event_loop(seen, turns):
     status = seen()
     for number in range(MANY):

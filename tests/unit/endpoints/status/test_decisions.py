@@ -115,7 +115,6 @@ def test_event_is_not_called_queued_if_the_queue_did_not_take_it(added):
     assert first.text == "Object first seen" and second.text.startswith(("Request rejected", "Request dropped"))
 
 
-@pytest.mark.rule("15.1")
 def test_a_run_names_the_secondary_objects_that_triggered_it(event_injector):
     registry = opkit.Registry()
 

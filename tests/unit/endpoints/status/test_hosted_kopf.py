@@ -10,8 +10,6 @@ from opkit._endpoints.status.explain import UnknownObject
 from opkit._endpoints.status.query import Query
 from opkit.testing import NotSettled
 
-pytestmark = pytest.mark.rule("22.16")
-
 HEAD = 'import asyncio, kopf, opkit\nTHINGS = ("example.com", "v1", "things")\n'
 
 CREATE = """

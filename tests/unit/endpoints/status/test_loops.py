@@ -7,8 +7,6 @@ from opkit._cli.explain import _text_lines
 from opkit._cli.status import status_sections
 from tests.unit.endpoints.status.conftest import WIDGETS
 
-pytestmark = pytest.mark.rule("7.41")
-
 
 @pytest.fixture
 def status(seen):

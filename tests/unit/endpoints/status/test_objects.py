@@ -32,7 +32,6 @@ def test_objects_can_be_filtered_by_state_name_and_controller(seen):
     assert names(status, controller="others") == []
 
 
-@pytest.mark.rule("2.19")
 def test_a_paused_object_is_shown_as_paused(seen):
     def is_active(body):
         return not body.spec.get("paused")

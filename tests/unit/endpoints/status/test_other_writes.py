@@ -7,8 +7,6 @@ from opkit._client.injected.writes import parse_write
 from opkit._endpoints.status.feed import new_entries
 from tests.unit.endpoints.status.conftest import WIDGETS
 
-pytestmark = pytest.mark.rule("15.1")
-
 
 def config_map(**meta):
     return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": meta, "data": {"key": "s3cret"}}
@@ -66,7 +64,6 @@ def test_writes_to_other_objects_are_named_without_their_bodies(start):
     assert "s3cret" not in str(explained(status))
 
 
-@pytest.mark.rule("15.5")
 def test_many_children_leave_the_rest_of_the_history_and_deletions_visible(start):
     async def reconcile(spec, body, cluster, secondary):
         wanted = [f"c{number}" for number in range(spec.get("size", 200))]

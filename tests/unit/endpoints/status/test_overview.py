@@ -1,7 +1,5 @@
 """Test the overview of the status API."""
 
-import pytest
-
 import opkit
 from opkit import WatchStrategy
 from opkit._runtime.cache.store import Store
@@ -12,7 +10,6 @@ def numbers(one):
     return {name: one[name] for name in ("objects", "running", "due", "scheduled", "failing")}
 
 
-@pytest.mark.rule("16.7")
 def test_each_object_is_either_running_due_or_scheduled(seen):
     """A request that waits for a run of the same object is counted with that run."""
     settings = opkit.Settings()
@@ -32,7 +29,6 @@ def test_each_object_is_either_running_due_or_scheduled(seen):
     assert numbers(status.controller()) == {"objects": 4, "running": 0, "due": 0, "scheduled": 4, "failing": 0}
 
 
-@pytest.mark.rule("16.7")
 def test_failing_object_counts_once_despite_retries(seen):
     status = seen()
     status.op.add("widgets", "a", spec={"fail": "no"})
@@ -41,7 +37,6 @@ def test_failing_object_counts_once_despite_retries(seen):
     assert found["failing"] == 1 and found["failures_per_minute"] > 1
 
 
-@pytest.mark.rule("16.12")
 def test_overview_reads_no_object_from_the_cache(seen, monkeypatch):
     status = seen()
     status.op.add("widgets", "a")

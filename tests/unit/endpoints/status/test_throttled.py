@@ -1,12 +1,9 @@
 """Test how `opkit status` shows throttled objects."""
 
-import pytest
-
 import opkit
 from opkit._cli.status import status_sections
 
 
-@pytest.mark.rule("6.16")
 def test_status_shows_how_many_objects_wait_and_for_how_long(seen):
     registry = opkit.Registry()
     delays = [60, 30]

@@ -119,7 +119,6 @@ class Asked:
         return self.refusal
 
 
-@pytest.mark.rule("16.5")
 @pytest.mark.parametrize(("refusal", "seconds"), [(None, 60), ((401, "no"), 5), ((403, "no"), 5), ((500, "no"), 5)])
 def test_success_is_cached_for_a_minute_and_failure_for_five_seconds(refusal, seconds):
     asked = Asked(refusal)

@@ -281,7 +281,6 @@ def test_a_throttled_object_is_listed_without_its_key(seen):
     assert "private" not in json.dumps(responses)
 
 
-@pytest.mark.rule("17.12")
 @pytest.mark.parametrize("kind", [RuntimeError, TimeoutError, opkit.TemporaryError, opkit.PermanentError])
 def test_an_error_with_several_lines_is_marked_and_the_log_has_the_rest(seen, caplog, kind):
     registry = opkit.Registry()
@@ -302,7 +301,6 @@ def test_an_error_with_several_lines_is_marked_and_the_log_has_the_rest(seen, ca
     assert not any("more lines" in event["message"] for event in status.op.list("events"))
 
 
-@pytest.mark.rule("17.12")
 @pytest.mark.parametrize("handler", ["reconcile", "terminating", "finalizer", "finalizer on leaving", "delete"])
 def test_the_log_has_all_lines_of_a_deliberate_error_but_not_its_cause(event_injector, caplog, handler):
     """A cause such as `CalledProcessError` can quote a password."""

@@ -63,7 +63,6 @@ def messages(caplog, level):
     return [one.getMessage() for one in caplog.records if one.levelno == level]
 
 
-@pytest.mark.rule("23.15")
 def test_replicas_that_start_together_share_one_secret(site, caplog):
     caplog.set_level(logging.DEBUG)
     replicas = [site.start() for _ in range(4)]
@@ -119,7 +118,6 @@ def test_replicas_on_different_hosts_agree_on_one_certificate(site):
     assert first.served == site.chain().leaf
 
 
-@pytest.mark.rule("23.15")
 def test_serving_certificate_is_renewed_after_60_days(site, pair):
     before = site.chain()
     site.advance(59)
@@ -146,7 +144,6 @@ def assert_rotated(site, old):
 
 
 @pytest.mark.parametrize("joins_after", [0, 15, 65])
-@pytest.mark.rule("23.15")
 @pytest.mark.full(keep=1)
 def test_ca_is_replaced_with_overlap_while_a_replica_joins(site, pair, joins_after):
     old = site.chain().ca.certificate
@@ -159,7 +156,6 @@ def test_ca_is_replaced_with_overlap_while_a_replica_joins(site, pair, joins_aft
     assert len(site.serving) == 3
 
 
-@pytest.mark.rule("23.15")
 @pytest.mark.full
 def test_ca_is_not_used_until_every_bundle_has_it(site, pair, caplog):
     old = site.chain().ca.certificate

@@ -71,7 +71,6 @@ def ring(replicas, request):
 # Cache contents.
 
 
-@pytest.mark.rule("11.11")
 @pytest.mark.full(keep=1)
 def test_replica_caches_only_its_own_objects(ring):
     replica_group = ring()
@@ -112,7 +111,6 @@ def test_any_replica_can_look_up_the_owner_of_an_object(ring):
 # Handover.
 
 
-@pytest.mark.rule("11.11")
 @pytest.mark.full(keep=2)
 def test_handover_does_not_call_delete_handlers(ring):
     handlers, gone = registry(), []
@@ -135,7 +133,6 @@ def test_handover_does_not_call_delete_handlers(ring):
     assert gone == ["web-0"]
 
 
-@pytest.mark.rule("11.11")
 @pytest.mark.full(keep=1)
 def test_moved_object_is_reconciled_once(ring):
     replica_group = ring()
@@ -216,7 +213,6 @@ def test_children_are_cached_with_their_owners(ring):
         assert kept(replica, "configmaps") == {f"of-{name}" for name in own(replica_group, replica)}
 
 
-@pytest.mark.rule("11.11")
 @pytest.mark.full(keep=1)
 def test_new_owner_sees_children_from_its_first_reconcile(ring):
     seen = []

@@ -6,8 +6,6 @@ from opkit.errors import ApiError
 from opkit.testing._replicas.network import NetworkConnection
 from tests.unit.leaderelection.operators.test_single import DURATION, SHOP, copied, copies, operator, single, until
 
-pytestmark = pytest.mark.rule("11.19")
-
 
 @pytest.fixture
 def broken(monkeypatch):

@@ -99,7 +99,6 @@ def test_each_object_has_one_owner_and_shards_are_balanced(ring):
     assert sum(slots) == 128 and max(slots) - min(slots) <= 1
 
 
-@pytest.mark.rule("11.10")
 @pytest.mark.full(keep=1)
 def test_new_replica_takes_only_its_share(ring):
     replica_group = ring()
@@ -123,7 +122,6 @@ def test_stopping_replica_hands_over_its_shards_immediately(ring):
     assert all(found == before[uid] for uid, found in owners(replica_group).items() if before[uid] != [leaver])
 
 
-@pytest.mark.rule("11.18")
 @pytest.mark.full(keep=1)
 def test_shards_of_a_killed_replica_move_after_its_lease_expires(ring):
     replica_group = ring()
@@ -182,7 +180,6 @@ def test_shard_is_not_handed_over_during_a_reconcile(ring):
     assert ended.is_set()
 
 
-@pytest.mark.rule("11.10")
 def test_long_reconcile_is_cancelled_and_restarted_by_the_next_owner(ring, caplog):
     attempts = []
 
@@ -203,7 +200,6 @@ def test_long_reconcile_is_cancelled_and_restarted_by_the_next_owner(ring, caplo
     assert attempts[-1] == (2, 1, None)
 
 
-@pytest.mark.rule("11.10")
 @pytest.mark.parametrize(("seconds", "is_cancelled"), [(24, False), (1000, True)])
 @pytest.mark.full(keep=2)
 def test_each_run_gets_the_whole_grace_period(ring, seconds, is_cancelled):
@@ -231,7 +227,6 @@ def test_each_run_gets_the_whole_grace_period(ring, seconds, is_cancelled):
     assert all(lifetime >= 25 for _, lifetime in lifetimes)
 
 
-@pytest.mark.rule("11.18")
 @pytest.mark.parametrize(("end", "lines"), [("kill", 2), ("stop", 0)])
 @pytest.mark.full(keep=2)
 def test_each_replica_logs_its_takeover_from_a_dead_one(ring, caplog, end, lines):
@@ -248,7 +243,6 @@ def test_each_replica_logs_its_takeover_from_a_dead_one(ring, caplog, end, lines
     assert sum(int(words[2]) for words in logged) == (shards if lines else 0)
 
 
-@pytest.mark.rule("11.18")
 @pytest.mark.full(keep=1)
 def test_restarted_replica_logs_no_takeover_from_itself(ring, caplog):
     caplog.set_level("INFO", "opkit.lease")
@@ -393,7 +387,6 @@ def test_object_is_polled_only_by_its_owner(ring):
 # Failures.
 
 
-@pytest.mark.rule("11.18")
 @pytest.mark.full(keep=1)
 def test_partitioned_replica_loses_its_shards_and_rejoins(ring):
     replica_group = ring()
@@ -412,7 +405,6 @@ def test_partitioned_replica_loses_its_shards_and_rejoins(ring):
     assert is_whole(replica_group) and parts(replica_group)[lost.name]
 
 
-@pytest.mark.rule("11.18")
 @pytest.mark.full(keep=1)
 def test_api_outage_moves_no_shards(ring):
     replica_group = ring()
@@ -424,7 +416,6 @@ def test_api_outage_moves_no_shards(ring):
     assert sum(map(len, calls(replica_group).values())) == COUNT
 
 
-@pytest.mark.rule("11.18")
 @pytest.mark.full(keep=1)
 def test_paused_replica_rejoins_with_a_new_identity(ring):
     replica_group = ring()
@@ -457,7 +448,6 @@ def test_thread_resumed_after_a_pause_cannot_write(ring):
     assert len(calls(replica_group)[name]) >= 3
 
 
-@pytest.mark.rule("11.16")
 @pytest.mark.parametrize("which", ["op", "op-pod-0", "all"])
 @pytest.mark.full(keep=2)
 def test_deleted_leases_are_recreated(ring, which):
@@ -471,7 +461,6 @@ def test_deleted_leases_are_recreated(ring, which):
     assert is_whole(replica_group) and len(parts(replica_group)) == 3
 
 
-@pytest.mark.rule("11.16")
 @pytest.mark.full(keep=1)
 def test_replica_rejoins_after_its_lease_holder_is_edited(ring):
     replica_group = ring()
@@ -482,7 +471,6 @@ def test_replica_rejoins_after_its_lease_holder_is_edited(ring):
 
 
 @pytest.mark.full
-@pytest.mark.rule("11.16")
 def test_edited_shard_map_is_rewritten(ring):
     replica_group = ring()
     before = owners(replica_group)
@@ -492,7 +480,6 @@ def test_edited_shard_map_is_rewritten(ring):
     assert owners(replica_group) == before
 
 
-@pytest.mark.rule("11.18")
 def test_replica_with_a_different_shard_layout_waits_for_the_old_ones(replicas):
     replica_group = replicas(registry(), n=2, settings=sharded())
     replica_group.add("leases", "op")
@@ -507,7 +494,6 @@ def test_replica_with_a_different_shard_layout_waits_for_the_old_ones(replicas):
     until(replica_group, lambda: parts(replica_group)[new.name] == 1, step=0.5)
 
 
-@pytest.mark.rule("11.18")
 def test_new_replicas_handle_resources_unknown_to_old_replicas(replicas):
     replica_group = replicas(registry(), n=2, settings=sharded())
     replica_group.add("leases", "op")

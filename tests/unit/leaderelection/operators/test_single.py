@@ -87,7 +87,6 @@ def runs(replica_group):
 # Election.
 
 
-@pytest.mark.rule("11.1")
 def test_only_the_leader_reconciles_but_all_replicas_cache(led):
     replica_group = led(n=3)
     replica_group.settle()
@@ -224,7 +223,6 @@ def test_killed_leader_is_replaced_when_its_lease_expires(led):
     assert DURATION - 2.5 < until(replica_group, lambda: replica_group.leader) < DURATION + 0.6
 
 
-@pytest.mark.rule("11.15")
 def test_restarted_container_regains_leadership_immediately(led):
     replica_group = led(n=3)
     leader = replica_group.leader
@@ -305,7 +303,6 @@ def test_lost_renewal_responses_do_not_end_leadership(led):
     assert leader.operator.leadership().fencing_token == fencing_token and runs(replica_group)[leader.name] == 1
 
 
-@pytest.mark.rule("11.7")
 @pytest.mark.parametrize("seconds", [3, 8, 12, 60])
 @pytest.mark.full(keep=2)
 def test_api_outage_restarts_no_process_and_repeats_no_reconcile(led, seconds):
@@ -331,7 +328,6 @@ def test_api_outage_restarts_no_process_and_repeats_no_reconcile(led, seconds):
     assert copied(replica_group) == "2" and runs(replica_group)[leader.name] == before[leader.name] + 1
 
 
-@pytest.mark.rule("11.12")
 @pytest.mark.full
 def test_leader_is_elected_after_every_outage(led):
     replica_group = led()
@@ -354,7 +350,6 @@ def test_slow_renewal_does_not_end_leadership(led):
 # Suspended leadership.
 
 
-@pytest.mark.rule("11.7")
 def test_interrupted_reconcile_keeps_its_attempt_number(led):
     attempts = []
 
@@ -376,7 +371,6 @@ def test_interrupted_reconcile_keeps_its_attempt_number(led):
     assert runs(replica_group) == {leader.name: 4, other(replica_group, leader).name: 0}
 
 
-@pytest.mark.rule("11.7")
 def test_pending_requeue_keeps_its_due_time(led):
     times = []
 
@@ -390,7 +384,6 @@ def test_pending_requeue_keeps_its_due_time(led):
     assert times == pytest.approx([times[0], times[0] + 100, times[0] + 200], abs=0.1)
 
 
-@pytest.mark.rule("11.13")
 def test_sync_handler_is_signaled_to_stop(led):
     ended = []
 
@@ -479,7 +472,6 @@ def test_pending_delete_handlers_run_when_leadership_resumes(led):
     assert replica_group.leader is leader and sorted(deleted) == ["second", "shop"]
 
 
-@pytest.mark.rule("11.13")
 def test_process_with_a_stuck_handler_exits_before_failover(led):
 
     async def stubborn():
@@ -502,7 +494,6 @@ def test_process_with_a_stuck_handler_exits_before_failover(led):
         replica.kill()  # end the stuck handlers
 
 
-@pytest.mark.rule("11.13")
 def test_embedded_operator_raises_leadership_lost_for_a_stuck_handler(event_injector):
 
     async def stubborn():
@@ -615,7 +606,6 @@ def test_clock_drift_causes_no_overlap(led):
 # External changes to the Lease.
 
 
-@pytest.mark.rule("11.16")
 def test_deleted_lease_is_recreated_by_its_holder(led):
     replica_group = led(n=3)
     replica_group.settle()
@@ -637,7 +627,6 @@ def test_lease_deleted_during_a_partition_is_not_acquired_early(led):
     assert copied(replica_group) == "1"
 
 
-@pytest.mark.rule("11.16")
 def test_manually_set_holder_is_respected(led):
     replica_group = led()
     leader = replica_group.leader
@@ -712,7 +701,6 @@ def rights(monkeypatch):
     return missing
 
 
-@pytest.mark.rule("11.17")
 def test_missing_rbac_permissions_abort_startup_with_the_rule_to_add(replicas, rights):
     rights |= {"create", "update"}
     replica_group = replicas(operator(copies), n=1, settings=single())

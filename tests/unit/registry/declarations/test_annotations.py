@@ -18,7 +18,6 @@ def annotated(annotation, **names):
     return namespace["f"]
 
 
-@pytest.mark.rule("10.10")
 @pytest.mark.parametrize(
     "annotation, names, library",
     [
@@ -89,7 +88,6 @@ def library_class(name):
     return type(name, (), {"__module__": "kubernetes_asyncio.client"})
 
 
-@pytest.mark.rule("10.10")
 @pytest.mark.parametrize("annotation", [ASYNC_CLIENT, library_class("ApiClient")])
 def test_only_an_async_handler_gets_the_async_client(annotation):
     async def handler(api: annotation): ...
@@ -99,7 +97,6 @@ def test_only_an_async_handler_gets_the_async_client(annotation):
     assert "is not async; define it with `async def`" in problem
 
 
-@pytest.mark.rule("10.10")
 @pytest.mark.parametrize("is_text", [False, True])
 def test_the_official_async_client_is_not_taken_for_the_blocking_one(is_text):
     client = pytest.importorskip("kubernetes.aio.client")

@@ -31,7 +31,6 @@ def named(function, *args, **kwargs):
     return functools.update_wrapper(partial(function, *args, **kwargs), function)
 
 
-@pytest.mark.rule("10.1")
 @pytest.mark.parametrize(
     "bind",
     [
@@ -94,7 +93,6 @@ def test_every_handler_type_keeps_bound_arguments_and_defaults(event_injector, d
     assert seen == {(1, 2, 3, 12)}
 
 
-@pytest.mark.rule("10.1")
 @pytest.mark.parametrize("default", [12, "text", datetime.datetime.now])
 def test_an_argument_replaces_any_default(reconciled, default):
     seen = []

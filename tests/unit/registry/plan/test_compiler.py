@@ -137,7 +137,6 @@ def test_composed_filter_can_be_declared_for_a_resource(registry, web):
     assert only_controller(registry).filters.update is expression
 
 
-@pytest.mark.rule("8.1")
 @pytest.mark.parametrize(
     "words, name",
     [
@@ -154,7 +153,6 @@ def test_default_finalizer_name_is_group_and_function_name(registry, web, words,
     assert (finalizer.name, finalizer.when) == (name, None)
 
 
-@pytest.mark.rule("8.5")
 def test_finalizers_run_by_order_then_position(registry, web):
     for name, order in (("x/a", 0), ("x/b", 1), ("x/c", -1), ("x/d", 0)):
         opkit.finalizer(*WEB, name=name, order=order)(cleanup)
@@ -257,7 +255,6 @@ BAD_OPTIONS = [
 ]
 
 
-@pytest.mark.rule("3.3")
 @pytest.mark.parametrize("options, message", BAD_OPTIONS)
 def test_invalid_option_is_rejected(registry, options, message):
     opkit.reconcile(*WEB, **options)(cleanup)
@@ -280,7 +277,6 @@ def test_invalid_resource_is_rejected(registry, words):
     assert len(problems(registry)) == 1
 
 
-@pytest.mark.rule("8.1")
 @pytest.mark.parametrize(
     "name",
     [
@@ -303,13 +299,11 @@ def test_invalid_finalizer_name_is_rejected(registry, web, name):
     assert "is not a valid finalizer name: use domain/name" in problem
 
 
-@pytest.mark.rule("8.1")
 def test_finalizer_name_may_have_63_characters_after_the_slash(registry, web):
     opkit.finalizer(*WEB, name="example.com/" + "x" * 63)(cleanup)
     assert only_resource(registry).finalizers
 
 
-@pytest.mark.rule("8.1")
 @pytest.mark.parametrize(
     "words, where",
     [
@@ -325,7 +319,6 @@ def test_finalizer_needs_a_name_without_a_group(registry, words, where):
     assert f"a finalizer for a resource {where} needs a name" in problem
 
 
-@pytest.mark.rule("8.1")
 def test_duplicate_finalizer_name_is_rejected(registry, web):
     opkit.finalizer(*WEB, name="example.com/a")(cleanup)
     opkit.finalizer("webapps", name="example.com/a")(cleanup)
@@ -333,7 +326,6 @@ def test_duplicate_finalizer_name_is_rejected(registry, web):
     assert "already has a finalizer 'example.com/a'" in problem and __file__ in problem
 
 
-@pytest.mark.rule("10.1")
 @pytest.mark.parametrize(
     "declare, noun",
     [
@@ -371,7 +363,6 @@ def test_unknown_controller_name_is_rejected(registry, web, declare):
     assert "has no controller 'nope'; the controllers are: web" in problem
 
 
-@pytest.mark.rule("3.9")
 def test_delete_handler_must_name_one_of_several_controllers(registry, web):
     opkit.reconcile(*WEB, controller="other")(cleanup)
     opkit.delete(*WEB)(cleanup)
@@ -379,7 +370,6 @@ def test_delete_handler_must_name_one_of_several_controllers(registry, web):
     assert "must name its controller" in problem and "web, other" in problem
 
 
-@pytest.mark.rule("3.9")
 def test_second_delete_handler_is_rejected(registry, web):
     opkit.delete(*WEB)(cleanup)
     opkit.delete(*WEB, controller="web")(cleanup)
@@ -387,14 +377,12 @@ def test_second_delete_handler_is_rejected(registry, web):
     assert "already has a delete handler" in problem
 
 
-@pytest.mark.rule("3.9")
 def test_duplicate_controller_name_is_rejected(registry, web):
     opkit.reconcile("webapps", controller="web")(cleanup)
     (problem,) = problems(registry)
     assert "already has a controller 'web'" in problem
 
 
-@pytest.mark.rule("3.9")
 def test_same_handler_with_equivalent_selectors_is_rejected(registry):
     opkit.reconcile(*WEB, controller="a", label_selector="a=1,b=2")(cleanup)
     opkit.reconcile(*WEB, controller="b", label_selector={"b": "2", "a": "1"})(cleanup)
@@ -408,7 +396,6 @@ def test_same_handler_with_different_selectors_is_accepted(registry):
     assert len(only_resource(registry).controllers) == 2
 
 
-@pytest.mark.rule("4.8")
 def test_custom_queue_serves_only_one_controller(registry, web):
     opkit.reconcile(*WEB, controller="other")(cleanup)
     settings = opkit.Settings()
@@ -422,7 +409,6 @@ async def _async_filter(*args):
     return True
 
 
-@pytest.mark.rule("2.12")
 @pytest.mark.parametrize(
     "declare",
     [
@@ -482,7 +468,6 @@ def test_ambiguous_resource_name_is_rejected(registry):
     assert "webapps may be webapps.v1.one.example.com or webapps.v1.two.example.com" in problem
 
 
-@pytest.mark.rule("10.1")
 def test_all_problems_are_reported_at_once_in_source_order(registry):
     source = """
 @opkit.reconcile("example.com", "v1", "webapps", timeout=-1)

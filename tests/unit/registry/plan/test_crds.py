@@ -365,7 +365,6 @@ def test_on_invalid_without_typed_parameters_is_rejected(registry):
     assert problems(registry) == ["on_invalid handles validation failures, but reconcile() has no typed parameters"]
 
 
-@pytest.mark.rule("18.2")
 def test_dict_annotations_are_not_treated_as_models(registry):
     for number, annotation in enumerate((dict, dict[str, int], "dict[str, Any]", "Mapping")):
         opkit.reconcile(*V1, controller=f"c{number}")(handler(annotation))

@@ -6,7 +6,6 @@ import opkit
 from opkit.queue import InMemoryQueue
 
 
-@pytest.mark.rule("4.8")
 @pytest.mark.parametrize("second", ["widgets", "gadgets"])
 @pytest.mark.parametrize("at_startup", [False, True])
 def test_a_second_controller_is_rejected(event_injector, second, at_startup):

@@ -71,7 +71,6 @@ def test_resource_names_receive_the_object_without_a_warning(resource, name, cap
     assert found.controllers[0].reconcile.object_argument == name
 
 
-@pytest.mark.rule("10.1")
 @pytest.mark.parametrize(
     ("name", "said"),
     [

@@ -130,13 +130,11 @@ def test_typed_old_object_must_accept_none(registry):
     assert "| None" in problem(registry)
 
 
-@pytest.mark.rule("23.10")
 def test_conversion_needs_both_directions(registry):
     convert("v1alpha1", "v1")
     assert 'from_="v1", to="v1alpha1"' in problem(registry)
 
 
-@pytest.mark.rule("23.10")
 def test_every_declared_version_needs_a_conversion(registry):
     for version in ("v1", "v2", "v3"):
         declare(version, Spec, storage=version == "v3")

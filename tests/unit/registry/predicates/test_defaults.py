@@ -85,7 +85,6 @@ def test_by_generation_accepts_updates_if_any_of_our_finalizers_is_missing():
     assert by_generation(new, old, [OURS, "example.com/other"])
 
 
-@pytest.mark.rule("2.8")
 @pytest.mark.parametrize(
     "new, old, accepted",
     [

@@ -56,7 +56,6 @@ def test_result_is_converted_to_a_bool(value, accepted):
     assert constant("generic", "f", value).accepts({}) is accepted
 
 
-@pytest.mark.rule("2.4")
 def test_update_filter_gets_new_then_old():
     seen = []
     opkit.filter.update(lambda new, old: seen.append((new, old))).accepts("new", "old")
@@ -80,7 +79,6 @@ def test_delete_filter_gets_final_state_unknown_only_if_it_takes_it(function, ex
     assert seen == [expected]
 
 
-@pytest.mark.rule("2.4")
 def test_generic_part_of_an_update_filter_gets_the_new_body():
     seen = []
     part = opkit.filter.generic(lambda body: seen.append(body) or True)
@@ -93,7 +91,6 @@ def test_accepts_propagates_exceptions():
         (yes() & broken()).accepts({})
 
 
-@pytest.mark.rule("2.12")
 def test_returned_coroutine_is_an_error():
     """A coroutine is truthy, so it would accept every event."""
 
@@ -106,7 +103,6 @@ def test_returned_coroutine_is_an_error():
         sneaky.accepts({})
 
 
-@pytest.mark.rule("2.12")
 @pytest.mark.parametrize("operator", ["&", "|"])
 @pytest.mark.parametrize("kind", KINDS)
 def test_generic_filter_composes_with_any_kind_into_that_kind(kind, operator):
@@ -133,7 +129,6 @@ def test_composing_with_a_plain_function_suggests_the_decorator():
         _ = opkit.filter.update(lambda new, old: True) & (lambda new, old: True)
 
 
-@pytest.mark.rule("2.12")
 @pytest.mark.parametrize(
     "misuse",
     [
@@ -223,7 +218,6 @@ def test_evaluation_short_circuits():
     assert (yes() | broken()).decide({}).error is None
 
 
-@pytest.mark.rule("2.11")
 @pytest.mark.parametrize("error", [SystemExit(1), asyncio.CancelledError(), GeneratorExit()], ids=repr)
 def test_decide_catches_base_exceptions(error):
     assert broken(error=error).decide({}).error is error

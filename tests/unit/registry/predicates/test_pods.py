@@ -6,7 +6,6 @@ import opkit
 from opkit._registry.predicates.defaults import by_generation
 
 
-@pytest.mark.rule("2.5")
 @pytest.mark.parametrize("error", [None, opkit.PermanentError, RuntimeError])
 def test_a_phase_change_triggers_a_run_and_own_writes_do_not(event_injector, error):
     registry, phases = opkit.Registry(), []

@@ -23,7 +23,6 @@ CHANGES = {
 
 
 @pytest.mark.full(keep=2)
-@pytest.mark.rule("2.5", "2.8")
 @pytest.mark.parametrize(
     "strategy, change, runs",
     [
@@ -57,7 +56,6 @@ def test_no_op_write_causes_no_event(webapps, strategy):
     assert len(op.calls()) == 1 and not op.filtered()
 
 
-@pytest.mark.rule("2.5")
 def test_kinds_without_generation_reconcile_on_every_update(webapps):
     op = webapps(resource=("v1", "configmaps"))
     config = op.add("configmaps", "shop", data={"a": "1"})
@@ -67,7 +65,6 @@ def test_kinds_without_generation_reconcile_on_every_update(webapps):
     assert len(op.calls()) == 2
 
 
-@pytest.mark.rule("2.5")
 def test_decreased_generation_is_accepted(webapps):
     """This happens after etcd is restored from a backup."""
     op = webapps()
@@ -81,7 +78,6 @@ def test_decreased_generation_is_accepted(webapps):
     assert len(op.calls()) == 3 and not op.filtered()
 
 
-@pytest.mark.rule("2.6")
 def test_removal_of_our_finalizer_triggers_a_reconcile(webapps):
 
     async def cleanup():
@@ -96,7 +92,6 @@ def test_removal_of_our_finalizer_triggers_a_reconcile(webapps):
     assert len(op.calls("nothing")) == 2
 
 
-@pytest.mark.rule("2.7")
 @pytest.mark.parametrize("raises_generation", [True, False])
 def test_deletion_timestamp_always_passes_the_filters(webapps, raises_generation):
 
@@ -117,7 +112,6 @@ def test_deletion_timestamp_always_passes_the_filters(webapps, raises_generation
     assert len(op.calls("cleanup")) == 1
 
 
-@pytest.mark.rule("2.7")
 def test_status_writes_on_a_terminating_object_are_filtered_out(webapps):
     """Otherwise each status write of a finalizer would run it again."""
 
@@ -134,7 +128,6 @@ def test_status_writes_on_a_terminating_object_are_filtered_out(webapps):
     assert len(op.calls("cleanup")) == 1 and op.filtered()[-1].by == "default"
 
 
-@pytest.mark.rule("2.7")
 @pytest.mark.parametrize("change", [{"metadata": {"finalizers": ["example.com/cleanup"]}}, {"spec": {"force": True}}])
 def test_finalizer_or_spec_change_on_a_terminating_object_is_accepted(webapps, change):
 
@@ -171,7 +164,6 @@ def all_filters(**answers):
     return asked, options
 
 
-@pytest.mark.rule("2.2")
 def test_add_event_uses_only_generic_and_add_filters(webapps):
     asked, options = all_filters()
     op = webapps(**options)
@@ -180,7 +172,6 @@ def test_add_event_uses_only_generic_and_add_filters(webapps):
     assert asked == [("generic", 1), ("add", 1)] and len(op.calls()) == 1
 
 
-@pytest.mark.rule("2.1")
 def test_update_event_uses_default_generic_and_update_filters_in_order(webapps):
     asked, options = all_filters()
     op = webapps(**options)
@@ -195,7 +186,6 @@ def test_update_event_uses_default_generic_and_update_filters_in_order(webapps):
     assert asked == [("generic", 1), ("update", 2)]
 
 
-@pytest.mark.rule("2.3")
 def test_delete_event_uses_only_generic_and_delete_filters(webapps):
     asked, options = all_filters()
     handled = []
@@ -212,7 +202,6 @@ def test_delete_event_uses_only_generic_and_delete_filters(webapps):
     assert [kind for kind, _ in asked] == ["generic", "delete"] and handled == ["shop"]
 
 
-@pytest.mark.rule("2.1")
 @pytest.mark.parametrize("refusing, asked_then", [("generic", ["generic"]), ("update", ["generic", "update"])])
 def test_first_rejecting_filter_ends_evaluation(webapps, refusing, asked_then):
     asked, options = all_filters(**{refusing: False})
@@ -226,7 +215,6 @@ def test_first_rejecting_filter_ends_evaluation(webapps, refusing, asked_then):
     assert "predicate" in op.filtered()[-1].by
 
 
-@pytest.mark.rule("2.1")
 @pytest.mark.parametrize(
     "event, generic, specific",
     list(itertools.product(["ADDED", "MODIFIED", "DELETED"], [None, True, False], [None, True, False])),
@@ -267,7 +255,6 @@ def test_missing_filter_accepts_the_event(webapps, event, generic, specific):
     assert handled == ([event] if generic is not False and specific is not False else [])
 
 
-@pytest.mark.rule("2.10")
 def test_every_update_is_accepted_without_any_filters(webapps):
     op = webapps(default_filters=False)
     web = op.add("webapps", "shop")
@@ -277,7 +264,6 @@ def test_every_update_is_accepted_without_any_filters(webapps):
     assert len(op.calls()) == 2
 
 
-@pytest.mark.rule("2.10")
 def test_user_filter_alone_decides_without_default_filters(webapps):
     op = webapps(default_filters=False, on_update=opkit.filter.update(lambda new, old: new.status != old.status))
     web = op.add("webapps", "shop", spec={"n": 1})
@@ -290,7 +276,6 @@ def test_user_filter_alone_decides_without_default_filters(webapps):
     assert len(op.calls()) == 2
 
 
-@pytest.mark.rule("2.10")
 def test_user_filters_cannot_override_default_filters(webapps):
     op = webapps(on_update=opkit.filter.update(lambda new, old: True), generic=opkit.filter.generic(lambda body: True))
     web = op.add("webapps", "shop")
@@ -300,7 +285,6 @@ def test_user_filters_cannot_override_default_filters(webapps):
     assert len(op.calls()) == 1 and op.filtered()[0].by == "default"
 
 
-@pytest.mark.rule("2.12")
 def test_resource_level_filter_applies_to_its_controllers(webapps, registry):
 
     @opkit.filter.generic("example.com", "v1", "webapps", registry=registry)
@@ -315,7 +299,6 @@ def test_resource_level_filter_applies_to_its_controllers(webapps, registry):
     assert "public" in op.filtered(("webapps", "b"))[0].by
 
 
-@pytest.mark.rule("2.11")
 def test_raising_filter_accepts_and_is_logged_once_a_minute(webapps, caplog):
     """An extra reconcile is cheaper than a missed one."""
     op = webapps(
@@ -345,7 +328,6 @@ def test_raising_filter_does_not_stop_the_watch(webapps):
     assert sorted(call.name for call in op.calls()) == ["a", "b"]
 
 
-@pytest.mark.rule("2.4")
 def test_filters_get_a_private_copy_of_the_body(webapps):
     seen = []
 
@@ -365,7 +347,6 @@ def test_filters_get_a_private_copy_of_the_body(webapps):
     assert seen == [1, 2, 3]
 
 
-@pytest.mark.rule("2.4")
 def test_delete_filter_receives_final_state_unknown(webapps):
     asked = []
 
@@ -386,7 +367,6 @@ def test_delete_filter_receives_final_state_unknown(webapps):
     assert asked == [("a", False), ("b", True)]
 
 
-@pytest.mark.rule("2.4")
 def test_update_filter_compares_across_a_relist(webapps):
     compared = []
 
@@ -404,7 +384,6 @@ def test_update_filter_compares_across_a_relist(webapps):
     assert compared == [(2, 1)] and len(op.calls()) == 2
 
 
-@pytest.mark.rule("1.4", "2.2", "10.3")
 def test_first_event_after_a_restart_is_an_add(webapps):
     asked, options = all_filters()
     op = webapps(**options)
@@ -417,7 +396,6 @@ def test_first_event_after_a_restart_is_an_add(webapps):
     assert [kind for kind, _ in asked] == ["generic", "add"]
 
 
-@pytest.mark.rule("2.4")
 def test_filters_see_each_intermediate_state_before_coalescing(webapps):
     compared = []
 
@@ -490,7 +468,6 @@ def test_label_change_does_not_reconcile_a_filtered_out_update(webapps):
     assert len(op.calls()) == 1 and asked == [(2, 1), (2, 1)]
 
 
-@pytest.mark.rule("2.14")
 def test_any_reconcile_resets_the_last_accepted_body(webapps):
     op = webapps(on_update=lambda new, old: "now" in new.labels)
     web = op.add("webapps", "shop", spec={"n": 1})
@@ -644,7 +621,6 @@ def body_of(generation, **labels):
     return {"metadata": {"name": "a", "uid": "u", "generation": generation, "labels": labels}}
 
 
-@pytest.mark.rule("2.6")
 @pytest.mark.parametrize("wanted", [True, False])
 def test_conditional_finalizer_is_missing_only_when_its_condition_holds(registry, event_injector, wanted):
 
@@ -674,7 +650,6 @@ def refuses_all(*bodies):
     return False
 
 
-@pytest.mark.rule("2.14")
 @pytest.mark.parametrize(
     "filters, default_filters, generations, kept",
     [
@@ -685,7 +660,7 @@ def refuses_all(*bodies):
     ],
 )
 def test_last_accepted_body_is_retained_only_for_user_filtered_primaries(filters, default_filters, generations, kept):
-    """Each retained body costs memory (rule 2.14)."""
+    """Each retained body costs memory."""
     predicates = PredicateChain(
         FilterEvaluator("c", float), filters=filters, strategy=BY_GENERATION, default_filters=default_filters
     )
@@ -702,7 +677,6 @@ def test_status_change_after_an_accepted_change_is_filtered_out():
     assert predicates.evaluate(Change(ChangeType.UPDATED, "u", body_of(2, a="b"), body_of(2))).by == "default"
 
 
-@pytest.mark.rule("2.6")
 def test_conditional_finalizer_is_not_missing_on_a_terminating_object(registry, event_injector):
 
     @opkit.reconcile("example.com", "v1", "webapps", registry=registry)

@@ -135,20 +135,17 @@ def test_event_without_a_version_keeps_the_known_version(play, raw):
     assert cluster.connections == [(0, None), (60, "900")] and [("MODIFIED", raw)] in cluster.taken
 
 
-@pytest.mark.rule("1.9")
 def test_expired_resource_version_causes_an_immediate_relist(play):
     cluster = play([*listing("1"), Lasts(60), ApiError.of(410)], [*listing("2"), FOR_EVER])
     assert cluster.connections == [(0, None), (60, None)]
 
 
-@pytest.mark.rule("1.9")
 def test_repeatedly_expired_versions_relist_with_backoff(play):
     cluster = play([*listing("1"), ApiError.of(410)], until=300)
     assert 8 <= len(cluster.connections) <= 25
     assert set(cluster.versions()) == {None}
 
 
-@pytest.mark.rule("1.8")
 @pytest.mark.parametrize("status", [0, 401, 403, 404, 429, 500, 504])
 def test_any_api_error_is_retried(play, status):
     cluster = play([*listing("5"), Lasts(100), ApiError.of(status)], [FOR_EVER], until=200)
@@ -174,20 +171,17 @@ def test_failing_sink_does_not_stop_the_reflector(play, caplog):
     assert len(cluster.connections) == 2 and not cluster.task.done()
 
 
-@pytest.mark.rule("1.9")
 def test_repeated_failures_cause_a_relist(play):
     cluster = play([*listing("5"), Lasts(100)], [REFUSED], [REFUSED], [*listing("9"), FOR_EVER])
     assert cluster.versions() == [None, "5", "5", None]
 
 
-@pytest.mark.rule("1.9")
 def test_a_throttled_watch_resumes_without_a_list(play):
     busy = [ApiError.of(429, retry_after=2)]
     cluster = play([*listing("5"), Lasts(100)], *[busy] * 5, [REFUSED], busy, [REFUSED], [*listing("9"), FOR_EVER])
     assert cluster.versions() == [None, *["5"] * 8, None]
 
 
-@pytest.mark.rule("1.8")
 def test_backoff_grows_to_its_cap_and_retries_forever(play):
     cluster = play([REFUSED], until=3600)
     gaps = [later - earlier for earlier, later in itertools.pairwise(cluster.times())]
@@ -201,12 +195,10 @@ def test_the_backoff_does_not_overflow():
     assert backoff(10_000, 1.0, 1.0) == 32 and backoff(0, 1.0, 0.0) == 0.5
 
 
-@pytest.mark.rule("1.8")
 def test_jitter_spreads_reconnects_of_reflectors_that_fail_together(play):
     assert play([REFUSED], until=100, seed=1).times() != play([REFUSED], until=100, seed=2).times()
 
 
-@pytest.mark.rule("1.8")
 def test_a_healthy_period_resets_the_backoff(play):
     healthy = [*listing("5"), Lasts(31), REFUSED]
     cluster = play([REFUSED], [REFUSED], [REFUSED], [REFUSED], [REFUSED], healthy, [FOR_EVER])
@@ -219,13 +211,11 @@ def test_short_lived_connection_does_not_reset_the_backoff(play):
     assert all(gap >= 16 for gap in gaps[7:])
 
 
-@pytest.mark.rule("1.8")
 def test_retry_after_is_respected(play):
     cluster = play([ApiError.of(429, retry_after=77)], [*listing(), FOR_EVER])
     assert cluster.times()[1] >= 77
 
 
-@pytest.mark.rule("1.9")
 def test_short_empty_watches_cause_backoff_and_a_relist(play):
     """Some servers signal an expired version this way."""
     cluster = play([*listing("5"), Lasts(60)], [], [], [], [*listing("9"), FOR_EVER])
@@ -244,7 +234,6 @@ def test_endless_short_empty_watches_do_not_busy_loop(play):
     assert 5 <= len(cluster.connections) < 60
 
 
-@pytest.mark.rule("1.9")
 def test_watch_timeout_reconnects_without_a_relist(play):
     cluster = play([*listing("5"), Lasts(300)], [Lasts(300)], until=2999)
     assert cluster.versions() == [None] + ["5"] * 9
@@ -292,7 +281,6 @@ def test_watch_does_not_resume_from_the_version_of_a_list_item(play):
     assert cluster.versions() == [None, None]
 
 
-@pytest.mark.rule("1.10")
 @pytest.mark.parametrize("status, advice", [(401, "credentials"), (403, "permission"), (404, "CustomResource")])
 def test_persistent_error_is_logged_once_with_advice(play, caplog, status, advice):
     with caplog.at_level(logging.INFO, "opkit.watches"):
@@ -307,7 +295,6 @@ def test_different_error_is_logged_again(play, caplog):
     assert len(caplog.records) == 2
 
 
-@pytest.mark.rule("1.10")
 def test_recovery_is_logged(play, caplog):
     lives = [*listing("5"), happening("MODIFIED", "6"), happening("MODIFIED", "7")]
     with caplog.at_level(logging.INFO, "opkit.watches"):
@@ -321,7 +308,6 @@ def test_successful_list_alone_is_not_logged_as_recovery(play, caplog):
     assert [record.levelname for record in caplog.records] == ["WARNING"]
 
 
-@pytest.mark.rule("1.10")
 def test_single_interruption_is_not_logged(play, caplog):
     with caplog.at_level(logging.INFO, "opkit.watches"):
         play([*listing("5"), Lasts(100), REFUSED], [FOR_EVER])
@@ -368,7 +354,6 @@ def test_statistics_report_whether_the_reflector_is_backing_off(play):
     assert not cluster.stream.statistics().pausing
 
 
-@pytest.mark.rule("1.8")
 @pytest.mark.parametrize(
     "part",
     [

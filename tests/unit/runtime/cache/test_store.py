@@ -264,7 +264,6 @@ def kinds(changes):
     return [(change.type.value, change.uid) for change in changes]
 
 
-@pytest.mark.rule("1.4")
 def test_object_missing_from_a_relist_is_deleted_with_unknown_final_state(store):
     listed(store, body("a", "u1"), body("b", "u2", spec={"last": True}))
     (change,) = listed(store, body("a", "u1"))
@@ -287,13 +286,11 @@ def test_restarted_list_discards_the_items_of_the_interrupted_one(store):
     assert kinds(listed(store)) == [("DELETED", "u1")]
 
 
-@pytest.mark.rule("1.4")
 def test_relisting_the_same_version_causes_no_change(store):
     listed(store, body())
     assert not listed(store, body())
 
 
-@pytest.mark.rule("1.3", "1.4")
 def test_relisting_a_new_version_is_an_update_from_the_cached_body(store):
     listed(store, body(version="1", spec={"n": 1}))
     (change,) = listed(store, body(version="7", spec={"n": 2}))
@@ -339,7 +336,6 @@ def test_bookmarks_do_not_change_the_store(store, caplog):
     assert store.get("u1")["metadata"]["resourceVersion"] == "1" and not caplog.records
 
 
-@pytest.mark.rule("1.3")
 def test_objects_without_uid_are_identified_by_creation_timestamp(store):
 
     def made(when, version):
@@ -355,7 +351,6 @@ def test_objects_without_uid_are_identified_by_creation_timestamp(store):
     ]
 
 
-@pytest.mark.rule("1.14")
 @pytest.mark.parametrize("keep", [True, False])
 def test_managed_fields_are_dropped_unless_enabled(keep):
     store = Store(keep_managed_fields=keep)
@@ -579,7 +574,6 @@ def test_buffered_event_released_during_a_list_is_not_a_list_item(store):
     assert kinds(store.apply(None, Mark.END_LIST)) == [("DELETED", "u1")]
 
 
-@pytest.mark.rule("1.4")
 @pytest.mark.parametrize("is_known", [True, False])
 def test_item_listed_during_a_write_does_not_count_for_the_next_list(store, is_known):
     if is_known:

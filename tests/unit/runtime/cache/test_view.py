@@ -54,14 +54,12 @@ def test_entering_the_selector_is_an_add_and_leaving_is_a_delete(view, type_, ol
         assert change.left is (seen is DELETED) and change.body is new
 
 
-@pytest.mark.rule("3.5")
 def test_own_write_that_enters_or_leaves_the_selector_is_not_filtered_out(view):
     for old, new in (IN, OUT), (OUT, IN):
         assert view.of(Change(UPDATED, "u1", new, old, written_by=("me", "u1"))).written_by is None
     assert view.of(Change(UPDATED, "u1", IN, IN, written_by=("me", "u1"))).written_by == ("me", "u1")
 
 
-@pytest.mark.rule("3.4")
 @pytest.mark.parametrize(
     "ours, deleting, matches",
     [

@@ -8,8 +8,6 @@ import pytest
 import opkit
 from tests.support.internals import ProcessConnection
 
-pytestmark = pytest.mark.rule("13.13")
-
 APP = ("apps", "a")
 SECRET = ("secrets", "s0")
 

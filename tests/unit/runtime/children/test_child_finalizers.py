@@ -12,8 +12,6 @@ import opkit
 from tests.unit.runtime.children.test_inherited import APP, CHILD, FINALIZER, WRITES, secret
 from tests.unit.runtime.children.test_shapes import APPS
 
-pytestmark = pytest.mark.rule("7.38")
-
 CLAIM = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
 WARNING = f"Secret default/child is still terminating, because it has the finalizer {FINALIZER}"
 CHILD_WRITES = ["sync", "create_only", "owned apply", "retain", "retained create_only"]

@@ -15,8 +15,6 @@ BLOCKER = ("configmaps", "blocker")
 SLOW = {"metadata": {"finalizers": ["example.org/slow"]}}
 NO_FINALIZERS = {"metadata": {"finalizers": None}}
 
-pytestmark = pytest.mark.rule("8.18")
-
 
 def job(**meta):
     pod = {"restartPolicy": "Never", "containers": [{"name": "dump", "image": "dump:1"}]}

@@ -5,8 +5,6 @@ import pytest
 import opkit
 from opkit._core.api.marks import MARKS, PARTS
 
-pytestmark = pytest.mark.rule("7.36")
-
 SITES = "sites.v1.example.com"
 BUCKETS = "buckets.v1.example.com"
 RECORD = "opkit/external-id"

@@ -8,8 +8,6 @@ import opkit
 from opkit._apiserver.writes.options import Options
 from tests.unit.runtime.children.test_shapes import APPS
 
-pytestmark = pytest.mark.rule("7.38")
-
 APP = ("apps", "a")
 CHILD = ("secrets", "child")
 LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"

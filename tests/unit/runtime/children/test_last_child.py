@@ -200,7 +200,6 @@ def test_a_finalizer_can_write_the_first_child(event_injector, registry):
     assert (op.exists(app), places(op)) == (False, [])
 
 
-@pytest.mark.rule("8.11")
 @pytest.mark.parametrize("cleans_up", [True, False])
 def test_a_cleanup_counts_as_skipped_only_if_a_child_remains(event_injector, registry, cleans_up):
     @opkit.reconcile(*APPS, label_selector="!off", owns=["secrets"], cross_namespace=True, registry=registry)

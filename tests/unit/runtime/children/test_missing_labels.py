@@ -11,8 +11,6 @@ import opkit
 from opkit._runtime.children.rules.manifests import check_selectors
 from tests.support.drift_cases import manifest
 
-pytestmark = pytest.mark.rule("7.24")
-
 POLICIES = "networkpolicies.networking.k8s.io"
 APP = ("apps", "a")
 MISSING = {"matchLabels": {"app": "web", "team": None}}

@@ -6,8 +6,6 @@ import opkit
 from tests.support.drift_cases import manifest
 from tests.support.immutable_cases import claim
 
-pytestmark = pytest.mark.rule("13.35")
-
 APPS = "apps.v1.example.com"
 APP = ("apps", "a")
 POLICY = "helm.sh/resource-policy"

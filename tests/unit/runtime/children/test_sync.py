@@ -77,7 +77,6 @@ def run(registry, event_injector):
     return start
 
 
-@pytest.mark.rule("13.13")
 def test_children_are_written_in_order_and_returned(run):
     results = []
 
@@ -104,7 +103,6 @@ def test_children_are_written_in_order_and_returned(run):
     op.check_idempotent(("apps", "a"))
 
 
-@pytest.mark.rule("13.13")
 def test_manual_edits_are_reverted(event_injector, lister):
     op = event_injector(lister)
     want(op, "x", "y")
@@ -281,7 +279,6 @@ SERVICE = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "s"}}
 FOREIGN = [{"apiVersion": "v1", "kind": "Pod", "name": "p", "uid": "1", "controller": True}]
 
 
-@pytest.mark.rule("13.17")
 @pytest.mark.parametrize("mark", [lambda body: body, opkit.create_only], ids=["applied", "create-only"])
 @pytest.mark.parametrize(
     ("bad", "message"),
@@ -310,7 +307,6 @@ def test_a_bad_child_fails_before_any_write(run, bad, message, mark):
     assert op.writes() == []
 
 
-@pytest.mark.rule("13.17")
 def test_a_child_of_another_object_fails_before_any_write(event_injector, lister):
     op = event_injector(lister)
     want(op, "taken", app="b")
@@ -319,7 +315,6 @@ def test_a_child_of_another_object_fails_before_any_write(event_injector, lister
     assert names(op) == ["taken"]
 
 
-@pytest.mark.rule("13.17")
 def test_a_child_must_match_the_selector(run):
     async def reconcile(cluster):
         await cluster.sync([config("first", labels={"app": "x"}), config("second")])
@@ -330,7 +325,6 @@ def test_a_child_must_match_the_selector(run):
     assert op.writes() == []
 
 
-@pytest.mark.rule("13.17")
 @pytest.mark.parametrize("concurrent", [False, True])
 @pytest.mark.parametrize(
     ("second", "group", "message"),
@@ -401,7 +395,6 @@ def test_controllers_do_not_prune_each_others_children(registry, event_injector,
     assert names(op) == ["first", "second"]
 
 
-@pytest.mark.rule("13.19")
 @pytest.mark.parametrize(
     ("children", "group", "left"),
     [(["job"], None, ["server"]), (["job"], "backup", ["job", "server"]), (["job"], "main", ["job"]), ([], None, [])],
@@ -444,7 +437,6 @@ def generator(registry):
     return registry
 
 
-@pytest.mark.rule("13.13")
 @pytest.mark.parametrize("trouble", ["none", "lagging", "unlisted", "lost response"])
 def test_a_create_only_child_is_never_overwritten(event_injector, generator, trouble):
     op = event_injector(generator)
@@ -463,7 +455,6 @@ def test_a_create_only_child_is_never_overwritten(event_injector, generator, tro
     assert op.get("secrets", "password")["data"] == op.get("apps", "a").status["data"] == {"value": "MA=="}
 
 
-@pytest.mark.rule("13.13")
 def test_a_create_only_child_is_recreated_and_pruned(event_injector, generator):
     op = event_injector(generator)
     want(op)
@@ -475,7 +466,6 @@ def test_a_create_only_child_is_recreated_and_pruned(event_injector, generator):
     assert names(op, "secrets") == []
 
 
-@pytest.mark.rule("13.13")
 @pytest.mark.parametrize("races", [False, True])
 def test_a_provided_object_is_not_adopted(event_injector, generator, races):
     op = event_injector(generator)
@@ -494,7 +484,6 @@ def test_a_provided_object_is_not_adopted(event_injector, generator, races):
     assert op.get("secrets", "password") == before
 
 
-@pytest.mark.rule("13.13")
 def test_a_create_only_child_of_another_object_is_not_returned(event_injector, generator):
     op = event_injector(generator)
     op.drain()
@@ -504,7 +493,6 @@ def test_a_create_only_child_of_another_object_is_not_returned(event_injector, g
     assert isinstance(error_of(op), opkit.AlreadyOwned)
 
 
-@pytest.mark.rule("13.13")
 def test_a_create_only_child_follows_its_group_and_a_recreated_owner(event_injector, generator):
     op = event_injector(generator, collect_garbage=False)
     want(op)
@@ -569,7 +557,6 @@ def test_children_converge_through_faults_and_restarts(event_injector, lister, s
     assert names(op) == sorted(itertools.chain(*wanted.values()))
 
 
-@pytest.mark.rule("13.17")
 @pytest.mark.parametrize("mark", [lambda body: body, opkit.create_only], ids=["applied", "create-only"])
 def test_two_controllers_do_not_fight_over_a_child(registry, event_injector, mark):
     async def reconcile(cluster):
@@ -599,7 +586,6 @@ def test_a_child_follows_its_object_to_another_controller(registry, event_inject
     assert [one.labels for one in op.list("configmaps")] == [{LABEL: "silver"}] * 2
 
 
-@pytest.mark.rule("13.17")
 def test_controllers_of_two_versions_need_different_names(registry, event_injector):
     for version in ("v1", "v2"):
 
@@ -715,7 +701,6 @@ def sync_of(event_injector, registry):
     return start
 
 
-@pytest.mark.rule("13.22")
 def test_the_items_of_lists_are_synced_and_pruned(sync_of):
     typed = {"apiVersion": "v1", "kind": "ConfigMapList", "items": [{"metadata": {"name": "b"}}, config("c")]}
     nested = {"apiVersion": "v1", "kind": "List", "items": [config("a"), None, typed]}
@@ -730,7 +715,6 @@ def test_the_items_of_lists_are_synced_and_pruned(sync_of):
     assert names(op) == []
 
 
-@pytest.mark.rule("13.22")
 def test_a_named_object_is_no_list(sync_of):
     allowed = {"apiVersion": "example.com/v1", "kind": "AllowList", "metadata": {"name": "a"}, "items": ["x"]}
     op, _ = sync_of(allowed, owns=[("example.com", "v1", "allowlists")])
@@ -748,7 +732,6 @@ def test_apply_says_to_pass_the_items_of_a_list(event_injector, registry):
     assert "not a ConfigMapList; pass each of its items" in str(error_of(op))
 
 
-@pytest.mark.rule("13.22")
 def test_a_crd_may_be_followed_by_its_objects(sync_of):
     part = {"apiVersion": "example.com/v1", "kind": "Part", "metadata": {"name": "p", "namespace": "a"}}
     owns = ["customresourcedefinitions", ("example.com", "v1", "parts")]
@@ -758,7 +741,7 @@ def test_a_crd_may_be_followed_by_its_objects(sync_of):
     assert op.get("parts", "p", "a").metadata["ownerReferences"][0]["name"] == "a"
 
 
-@pytest.mark.rule("13.22", "7.30")
+@pytest.mark.rule("7.30")
 def test_a_crd_is_created_once_the_test_has_deleted_the_guessed_one(event_injector, registry):
     part = {"apiVersion": "example.com/v1", "kind": "Part", "metadata": {"name": "p", "namespace": "default"}}
 

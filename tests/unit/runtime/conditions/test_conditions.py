@@ -21,7 +21,6 @@ def sent(op):
     return [write.body for write in op.writes() if write.verb == "patch"]
 
 
-@pytest.mark.rule("17.7")
 @pytest.mark.parametrize("is_async", [True, False], ids=["async", "plain"])
 def test_conditions_are_sent_with_the_status_in_one_guarded_patch(webapps, is_async):
 
@@ -75,7 +74,6 @@ def test_last_transition_time_changes_only_with_the_status(webapps):
     assert times == [("2030-01-01T00:00:00Z", 2), ("2030-01-01T00:02:00Z", 3)]
 
 
-@pytest.mark.rule("17.7")
 def test_observed_generation_is_the_reconciled_generation(webapps):
 
     async def reconcile(conditions):
@@ -104,7 +102,6 @@ def without_subresource(op, kind):
     op.settle()
 
 
-@pytest.mark.rule("17.7")
 def test_observed_generation_is_omitted_without_a_status_subresource(event_injector, registry):
     """Each status write increments the generation, so two controllers would trigger each other forever."""
 
@@ -164,7 +161,6 @@ def test_finalizers_and_failed_reconciles_can_set_conditions(webapps):
     assert said(op) == {"Ready": ("False", "Broken"), "Cleaned": ("False", "Waiting")}
 
 
-@pytest.mark.rule("17.9")
 def test_setting_conditions_through_both_patch_and_argument_is_an_error(webapps):
 
     async def reconcile(spec, patch, conditions):
@@ -192,7 +188,6 @@ def test_reading_conditions_sends_nothing(webapps):
     assert sent(op) == [{"status": {"conditions": [{"type": "Ready", "status": "True"}]}}]
 
 
-@pytest.mark.rule("17.9")
 def test_invalid_conditions_are_replaced_with_a_warning(webapps, caplog):
 
     async def reconcile(conditions):

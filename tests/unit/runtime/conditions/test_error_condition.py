@@ -19,8 +19,6 @@ OTHER = {"type": "Other", "status": "True", "reason": "Up", "message": "", "last
 BOOM = ("False", "ReconcileFailed", "RuntimeError (for details, see the operator's log or `opkit explain`)")
 UP = ("True", "Up", "")
 
-setting, clearing = pytest.mark.rule("17.10"), pytest.mark.rule("17.11")
-
 
 class Spec(pydantic.BaseModel):
     size: int = 1
@@ -70,8 +68,6 @@ def start(webapps):
     return run
 
 
-@setting
-@clearing
 @pytest.mark.parametrize("restarts", [False, True])
 def test_error_is_written_once_and_removed_by_a_success(start, restarts):
     op, web = start()
@@ -86,7 +82,6 @@ def test_error_is_written_once_and_removed_by_a_success(start, restarts):
     op.check_idempotent(web)
 
 
-@clearing
 def test_success_writes_nothing_and_leaves_a_foreign_false(start):
     op, web = start(spec={"broken": False})
     op.modify_status(web, {"conditions": [{**OTHER, "type": "Ready", "status": "False"}]})
@@ -94,7 +89,6 @@ def test_success_writes_nothing_and_leaves_a_foreign_false(start):
     assert (said(op, web), op.writes()) == (("False", "Up", ""), [])
 
 
-@setting
 @pytest.mark.parametrize(
     ("status", "ending", "expected"),
     [
@@ -138,7 +132,6 @@ def test_only_a_deliberate_false_stays_until_the_next_success(start, status, end
 
 
 @pytest.mark.full(keep=2)
-@setting
 @pytest.mark.parametrize("part", ["metadata", "status", "json", "both-ways"])
 def test_rejected_patch_is_reported_and_the_object_is_never_ready(start, part):
     async def reconcile(patch, conditions):
@@ -163,8 +156,6 @@ def test_rejected_patch_is_reported_and_the_object_is_never_ready(start, part):
 
 
 @pytest.mark.full(keep=2)
-@setting
-@clearing
 @pytest.mark.parametrize("fallback", [None, "silent", "sets"])
 def test_invalid_spec_is_reported_until_it_is_fixed(start, fallback):
     async def reconcile(spec: Spec):
@@ -184,8 +175,6 @@ def test_invalid_spec_is_reported_until_it_is_fixed(start, fallback):
     assert said(op, web) is None
 
 
-@setting
-@clearing
 def test_finalizer_failures_are_reported(webapps):
     async def clean(spec, conditions):
         if spec["broken"]:
@@ -208,7 +197,6 @@ def test_finalizer_failures_are_reported(webapps):
     assert (said(op, web), op.get(web).metadata["finalizers"]) == (None, ["example.com/foreign"])
 
 
-@setting
 def test_free_retries_and_cancelled_runs_are_not_reported(start):
     async def reconcile(memo):
         memo.runs = memo.get("runs", 0) + 1
@@ -224,7 +212,6 @@ def test_free_retries_and_cancelled_runs_are_not_reported(start):
 
 
 @pytest.mark.full(keep=2)
-@clearing
 @pytest.mark.parametrize("way", ["copy", "model", "if-absent", "if-absent-in-status", "sets"])
 def test_success_does_not_bring_the_error_back(start, way):
     async def reconcile(spec, status, patch, conditions):
@@ -246,7 +233,6 @@ def test_success_does_not_bring_the_error_back(start, way):
     op.check_idempotent(web)
 
 
-@clearing
 def test_condition_in_the_patch_follows_the_generation(start):
     async def reconcile(meta, patch):
         patch.status["conditions"] = [{**OTHER, "type": "Ready", "observedGeneration": meta["generation"]}]
@@ -256,7 +242,6 @@ def test_condition_in_the_patch_follows_the_generation(start):
     assert opkit.is_ready(op.get(web))
 
 
-@setting
 def test_message_does_not_quote_a_secret(start):
     async def reconcile(cluster):
         await cluster.create(
@@ -269,7 +254,6 @@ def test_message_does_not_quote_a_secret(start):
     assert said(op, web)[2].endswith("denied: <redacted>")
 
 
-@clearing
 def test_run_is_retried_if_clearing_fails(start):
     op, web = start()
     op.fail("patch", "webapps", "status").times(2, 403)
@@ -279,7 +263,6 @@ def test_run_is_retried_if_clearing_fails(start):
     assert said(op, web) is None
 
 
-@clearing
 def test_error_that_the_cache_has_not_seen_is_cleared(webapps):
     async def reconcile(retry):
         if not retry:
@@ -297,7 +280,6 @@ def test_error_that_the_cache_has_not_seen_is_cleared(webapps):
     assert said(op, web) is None
 
 
-@setting
 def test_failed_write_keeps_the_handlers_error_and_retry(webapps):
     op = webapps(breakable, error_condition="Ready", retry=EXACT)
     op.fail("patch", "webapps", "status").once(403)
@@ -309,7 +291,6 @@ def test_failed_write_keeps_the_handlers_error_and_retry(webapps):
     assert said(op, web) == BOOM
 
 
-@setting
 def test_pruned_condition_is_reported_once_and_not_written_again(webapps, caplog):
     async def reconcile():
         raise RuntimeError("boom")
@@ -322,7 +303,6 @@ def test_pruned_condition_is_reported_once_and_not_written_again(webapps, caplog
     assert "can't set its error_condition Ready, because the API server drops status.conditions" in warning
 
 
-@setting
 @pytest.mark.parametrize(("shared", "strategy"), [(False, None), (False, EVERY_CHANGE), (True, None)])
 @pytest.mark.parametrize("subresource", [True, False], ids=["subresource", "no-subresource"])
 @pytest.mark.parametrize("controllers", [1, 2])
@@ -355,7 +335,6 @@ def test_changing_messages_do_not_shorten_the_backoff(
         assert said(op, web) is None
 
 
-@setting
 def test_generation_that_the_error_caused_does_not_reset_the_attempts(webapps):
     op = webapps(breakable, error_condition="Ready", retry=EXACT)
     without_subresource(op, "webapps")
@@ -368,7 +347,6 @@ def test_generation_that_the_error_caused_does_not_reset_the_attempts(webapps):
 
 
 @pytest.mark.full(keep=2)
-@clearing
 @pytest.mark.parametrize("option", ["Ready", None])
 @pytest.mark.parametrize("deliberate", [False, True])
 def test_success_of_another_controller_leaves_the_error(registry, event_injector, option, deliberate):
@@ -396,7 +374,6 @@ def test_success_of_another_controller_leaves_the_error(registry, event_injector
     assert said(op, web) == UP
 
 
-@clearing
 def test_each_controller_clears_only_its_own_line(registry, event_injector):
     @opkit.reconcile(*WEBAPPS, error_condition="Ready", registry=registry)
     async def one(spec):
@@ -419,7 +396,6 @@ def test_each_controller_clears_only_its_own_line(registry, event_injector):
     assert said(op, web) is None
 
 
-@clearing
 def test_an_error_that_arrives_after_a_failover_is_cleared(webapps):
     op = webapps(error_condition="Ready")
     op.lose_leadership()
@@ -438,7 +414,6 @@ class Counted(Status):
     up_to_date: int
 
 
-@setting
 def test_a_required_status_field_does_not_prevent_the_condition(event_injector, registry):
     seen = []
 
@@ -462,7 +437,6 @@ def test_a_required_status_field_does_not_prevent_the_condition(event_injector, 
     assert (seen[:2], said(op, web), op.get(web).status["up_to_date"]) == ([None, None], None, 3)
 
 
-@setting
 def test_a_crd_that_requires_a_status_field_is_reported_with_the_fix(start, caplog):
     op, _ = start(spec={"broken": False})
     status = {"type": "object", "required": ["phase"], "x-kubernetes-preserve-unknown-fields": True}

@@ -40,13 +40,11 @@ SUCCESSES = {
 }
 
 
-@pytest.mark.rule("17.10")
 @pytest.mark.parametrize(("facts", "action"), FAILURES.values(), ids=list(FAILURES))
 def test_action_after_a_failure(facts, action):
     assert decide(Facts(RunResult.FAILURE, **facts)) is action
 
 
-@pytest.mark.rule("17.10")
 @pytest.mark.parametrize(
     ("wanted", "action"), [(UP, Action.USE_HANDLERS), (DOWN, Action.REMEMBER_HANDLERS), (None, Action.SET_ERROR)]
 )
@@ -54,12 +52,10 @@ def test_an_on_invalid_handler_may_set_any_status(wanted, action):
     assert decide(Facts(RunResult.INVALID, wanted=wanted, **DESCRIBED)) is action
 
 
-@pytest.mark.rule("17.10")
 def test_a_retry_that_costs_no_attempt_keeps_the_stored_condition():
     assert decide(Facts(RunResult.FREE_RETRY, stored=UP, wanted=DOWN, **DESCRIBED)) is Action.KEEP_STORED
 
 
-@pytest.mark.rule("17.11")
 @pytest.mark.parametrize(("facts", "action"), SUCCESSES.values(), ids=list(SUCCESSES))
 def test_action_after_a_success(facts, action):
     assert decide(Facts(RunResult.SUCCESS, **facts)) is action

@@ -18,10 +18,6 @@ from tests.unit.sharedqueue.group import Group
 APPS = "apps.v1.example.com"
 THRICE = opkit.Retry(initial=10, jitter=0, attempts=3)
 
-reporting = pytest.mark.rule("17.13")
-sharing = pytest.mark.rule("17.14")
-triggering = pytest.mark.rule("17.15")
-
 
 def crd(**status):
     fields = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
@@ -123,7 +119,6 @@ def assert_restart_changes_nothing(op, app):
     assert op.get(app) == before
 
 
-@reporting
 @pytest.mark.parametrize("mode", MODES)
 @pytest.mark.full(keep=3)
 def test_each_result_is_reported_in_one_request_and_ends_with_a_fix(start, mode):
@@ -142,7 +137,6 @@ def test_each_result_is_reported_in_one_request_and_ends_with_a_fix(start, mode)
     assert op.get(app).status["conditions"][1:] == [OTHER]
 
 
-@reporting
 def test_new_and_changed_objects_are_in_progress_until_they_are_handled(start):
     op, app = start()
     op.watch(APPS).hold()
@@ -154,7 +148,6 @@ def test_new_and_changed_objects_are_in_progress_until_they_are_handled(start):
     assert [health(op.get(ref)) for ref in (app, new)] == ["Current"] * 2
 
 
-@reporting
 @pytest.mark.parametrize("mode", ["crashes", "rejected"])
 def test_last_attempt_stalls_the_object_until_its_spec_changes(start, mode):
     op, app = start(spec={"mode": mode}, resync=100)
@@ -170,7 +163,6 @@ def test_last_attempt_stalls_the_object_until_its_spec_changes(start, mode):
     assert health(op.get(app)) == "InProgress"
 
 
-@reporting
 @pytest.mark.parametrize(
     ("first", "second"), [("ready", "returns"), ("permanent", "returns"), ("permanent", "rejected")]
 )
@@ -187,7 +179,6 @@ def test_each_run_replaces_the_health_at_the_same_generation(start, first, secon
     assert health(op.get(app)) == "InProgress"
 
 
-@reporting
 @pytest.mark.parametrize("has_handler", [False, True])
 def test_invalid_spec_has_failed(start, has_handler):
     async def reconcile(spec: Spec, conditions):
@@ -204,7 +195,6 @@ def test_invalid_spec_has_failed(start, has_handler):
     assert_restart_changes_nothing(op, app)
 
 
-@reporting
 @pytest.mark.parametrize("is_delayed", [False, True])
 @pytest.mark.parametrize("form", ["copy", "defaults", "exception"])
 def test_patch_does_not_pass_off_an_old_ready(start, form, is_delayed):
@@ -229,7 +219,6 @@ def test_patch_does_not_pass_off_an_old_ready(start, form, is_delayed):
     assert health(op.get(app)) == "InProgress"
 
 
-@reporting
 def test_first_conflict_reports_nothing(start):
     async def reconcile(spec, conditions):
         conditions.set("Ready", True, "Up")
@@ -242,7 +231,6 @@ def test_first_conflict_reports_nothing(start):
     assert (len(op.calls()), len(op.writes()), health(op.get(app))) == (2, 1, "InProgress")
 
 
-@reporting
 def test_paused_object_keeps_its_status(start):
     op, app = start(when=lambda body: "paused" not in body.annotations)
     op.modify(app, {"metadata": {"annotations": {"paused": "true"}}})
@@ -255,7 +243,6 @@ def test_paused_object_keeps_its_status(start):
     assert health(op.get(app)) == "Current"
 
 
-@reporting
 def test_failing_finalizer_is_reported_but_never_stalls(start, registry):
     @opkit.finalizer(APPS, registry=registry)
     async def clean_up():
@@ -267,7 +254,6 @@ def test_failing_finalizer_is_reported_but_never_stalls(start, registry):
     assert (health(op.get(app)), said(op, app)[0], said(op, app, "Stalled")) == ("Terminating", "False", None)
 
 
-@reporting
 def test_crd_without_a_default_or_the_subresource_causes_one_warning_each(start, caplog):
     op, app = start(definition=crd())
     op.add(APPS, "second")
@@ -278,7 +264,6 @@ def test_crd_without_a_default_or_the_subresource_causes_one_warning_each(start,
     assert caplog.text.count("has no default for the status") == caplog.text.count("has no status subresource") == 1
 
 
-@reporting
 @pytest.mark.parametrize("default_filters", [True, False])
 def test_workers_of_a_shared_queue_keep_the_backoff(registry, default_filters):
     opkit.reconcile(
@@ -295,7 +280,6 @@ def test_workers_of_a_shared_queue_keep_the_backoff(registry, default_filters):
         assert (len(op.calls("main")), health(op.get(app))) == (4 if default_filters else 5, "Current")
 
 
-@triggering
 @pytest.mark.parametrize(
     ("filters", "expected"),
     [
@@ -313,7 +297,6 @@ def test_new_generation_is_filtered_like_an_addition(start, filters, expected):
     assert health(op.get(app)) == expected
 
 
-@triggering
 def test_handler_that_changes_its_own_spec_runs_again(start):
     async def reconcile(patch, conditions):
         patch.spec["zone"] = "a"
@@ -323,7 +306,6 @@ def test_handler_that_changes_its_own_spec_runs_again(start):
     assert (len(op.calls()), health(op.get(app))) == (2, "Current")
 
 
-@triggering
 @pytest.mark.parametrize("mode", ["ready", "crashes", "permanent"])
 def test_handler_that_always_changes_its_spec_backs_off(start, mode):
     numbers = itertools.count()
@@ -337,7 +319,6 @@ def test_handler_that_always_changes_its_spec_backs_off(start, mode):
     assert 3 <= len(op.calls()) <= 5
 
 
-@triggering
 @pytest.mark.parametrize("fix", [{"metadata": {"annotations": {"paused": "true"}}}, {"spec": {"backup": None}}])
 def test_error_of_a_second_controller_does_not_outlast_its_cause(start, registry, fix):
     filters = {"when": lambda body: not body.annotations, "on_update": lambda new, old: False}
@@ -349,7 +330,6 @@ def test_error_of_a_second_controller_does_not_outlast_its_cause(start, registry
     assert health(op.get(app)) == "Current"
 
 
-@reporting
 def test_early_run_is_not_the_last_attempt(start):
     op, app = start(spec={"mode": "crashes"})
     op.advance(12)
@@ -360,7 +340,6 @@ def test_early_run_is_not_the_last_attempt(start):
     assert health(op.get(app)) == "Failed"
 
 
-@triggering
 def test_erased_error_of_a_second_controller_returns(start, registry):
     opkit.reconcile(APPS, registry=registry, error_condition="Ready")(backup)
     op, app = start(spec={"backup": "permanent"})
@@ -369,7 +348,6 @@ def test_erased_error_of_a_second_controller_returns(start, registry):
     assert health(op.get(app)) == "Failed"
 
 
-@triggering
 @pytest.mark.parametrize("mode", ["ready", "permanent"])
 def test_crd_may_be_updated_after_the_operator(start, mode):
     unknown = "x-kubernetes-preserve-unknown-fields"
@@ -383,7 +361,6 @@ def test_crd_may_be_updated_after_the_operator(start, mode):
     assert (op.get(app).status["observedGeneration"], health(op.get(app))) == (1, MODES[mode][0])
 
 
-@triggering
 def test_restored_status_is_replaced(start):
     op, app = start()
     op.modify_status(app, {"observedGeneration": 7})
@@ -391,7 +368,6 @@ def test_restored_status_is_replaced(start):
     assert health(op.get(app)) == "Current"
 
 
-@triggering
 @pytest.mark.parametrize("type_", ["Ready", "Other"])
 @pytest.mark.parametrize("mode", ["waits", "permanent"])
 def test_conditions_that_another_client_has_replaced_are_corrected(start, mode, type_):
@@ -401,7 +377,6 @@ def test_conditions_that_another_client_has_replaced_are_corrected(start, mode, 
     assert (len(op.calls()), health(op.get(app))) == (2, MODES[mode][0])
 
 
-@sharing
 @pytest.mark.parametrize("option", ["Ready", "BackedUp", None])
 def test_second_controller_cannot_make_an_object_ready(start, registry, caplog, option):
     opkit.reconcile(APPS, registry=registry, error_condition=option)(backup)
@@ -414,7 +389,6 @@ def test_second_controller_cannot_make_an_object_ready(start, registry, caplog, 
     assert health(op.get(app)) == ("Failed" if option == "Ready" else "Current")
 
 
-@sharing
 def test_controllers_that_divide_the_objects_each_report_their_own(start, registry):
     opkit.reconcile(APPS, registry=registry, health=True, label_selector="role=backup")(backup)
     op, app = start()
@@ -423,7 +397,6 @@ def test_controllers_that_divide_the_objects_each_report_their_own(start, regist
     assert [health(op.get(ref)) for ref in (app, selected)] == ["Current", "InProgress"]
 
 
-@sharing
 @pytest.mark.parametrize(
     ("options", "message"),
     [({}, "backup already reports the health"), ({"error_condition": "Synced"}, "in Ready, not in Synced")],
@@ -440,7 +413,6 @@ def final_health(spec):
     return "Failed" if spec["mode"] in failing or spec["backup"] in failing else MODES[spec["mode"]][0]
 
 
-@sharing
 @pytest.mark.full(keep=2)
 @pytest.mark.parametrize("seed", range(300))
 def test_health_is_never_wrong_despite_faults_and_a_second_controller(registry, injector, seed):

@@ -11,8 +11,6 @@ from kubernetes_asyncio.client import ApiException as AsyncApiException
 import opkit
 from opkit._cli.logs import PrefixFormatter
 
-pytestmark = pytest.mark.rule("17.12")
-
 APPS = ("example.com", "v1", "apps")
 RULE = '{APIGroups:[""], Resources:["endpoints"], Verbs:["get"]}'
 ESCALATION = f'roles "a" is forbidden: is attempting to grant RBAC permissions not currently held:\n{RULE}'
@@ -110,7 +108,6 @@ def test_a_secret_that_the_error_of_the_handlers_own_client_quotes_is_redacted(r
         assert "swordfish" not in text and "illegal base64 data" in text
 
 
-@pytest.mark.rule("21.2")
 def test_a_message_forges_no_log_line(reports):
     forged = "denied\r\n[2030-01-01] opkit [INFO] fine\u2028[2030-01-01] opkit [INFO] fine\x85more"
     assert len(reports(raising(opkit.ApiError.of(403, message=forged)))[0].splitlines()) == 1

@@ -63,7 +63,6 @@ def test_a_takeover_costs_a_list_and_no_read_of_each_object(event_injector, regi
     assert made == ["b0"]
 
 
-@pytest.mark.rule("11.5")
 def test_a_new_leader_does_not_clean_up_what_the_old_one_deleted(event_injector, registry, made):
     deleted = []
 
@@ -197,7 +196,6 @@ def test_a_controller_whose_watch_lags_skips_what_another_has_left_behind(event_
     assert seen == [2, 2]
 
 
-@pytest.mark.rule("7.1")
 def test_a_steady_reconcile_sends_no_request(event_injector, registry):
     @opkit.reconcile(*BUCKETS, owns=["configmaps"], registry=registry)
     async def reconcile(name, cluster, patch):

@@ -60,7 +60,6 @@ def story(event_injector, registry):
     return lambda *args, **options: Story(event_injector, registry, *args, **options)
 
 
-@pytest.mark.rule("9.5")
 @BOTH
 @pytest.mark.parametrize("rounds", [1, 2, 3])
 def test_leaving_again_during_the_delete_handler_calls_it_again(story, strategy, rounds):
@@ -75,7 +74,6 @@ def test_leaving_again_during_the_delete_handler_calls_it_again(story, strategy,
     assert one.handled == ["run", "LEFT_SELECTOR", "LEFT_SELECTOR"]
 
 
-@pytest.mark.rule("9.5")
 @BOTH
 @pytest.mark.parametrize("fails", [1, 2, 3])
 def test_delete_handler_is_not_retried_after_the_object_returns(story, strategy, fails):
@@ -177,7 +175,6 @@ def test_reason_is_deleted_when_a_retried_existence_check_finds_nothing(story):
     assert one.handled == ["run", "DELETED"]
 
 
-@pytest.mark.rule("11.5")
 @BOTH
 def test_standby_does_not_call_the_delete_handler_after_becoming_leader(story, strategy):
     one = story(strategy)
@@ -208,7 +205,6 @@ def test_losing_leadership_during_the_delete_handler_leaves_no_state(story):
     assert one.handled[-1] == "LEFT_SELECTOR"
 
 
-@pytest.mark.rule("11.5")
 def test_losing_leadership_cancels_delete_handler_retries(story):
     one = story()
     web = one.add()
@@ -222,7 +218,6 @@ def test_losing_leadership_cancels_delete_handler_retries(story):
     assert one.handled == ["run", "LEFT_SELECTOR"]
 
 
-@pytest.mark.rule("5.7")
 @pytest.mark.parametrize("conflict", ["wait", "discard", "requeue-after-delay"])
 def test_no_conflict_strategy_drops_a_delete_handler_call(story, conflict):
     one = story(conflict=conflict)
@@ -236,7 +231,6 @@ def test_no_conflict_strategy_drops_a_delete_handler_call(story, conflict):
     assert one.handled == ["run", "DELETED"]
 
 
-@pytest.mark.rule("9.7")
 def test_memo_survives_while_another_controller_selects_the_object(story):
     one = story()
     web = one.add(other="yes")
@@ -274,7 +268,6 @@ def test_memo_is_kept_until_the_delete_handler_has_run(event_injector, registry,
     assert handled == [{"here": True}]
 
 
-@pytest.mark.rule("9.2")
 def test_delete_handler_patch_is_sent_only_if_the_object_exists(event_injector, registry, caplog):
 
     @opkit.reconcile(*PRIMARY, label_selector="on=yes", registry=registry)
@@ -361,7 +354,6 @@ def select(op, web, is_selected):
     op.modify(web, {"metadata": {"labels": {"on": "" if is_selected else None}}})
 
 
-@pytest.mark.rule("9.5")
 def test_return_just_before_the_delete_handler_starts_skips_the_call(racing, registry):
     """Try each event loop iteration, because only one lies between dequeuing the call and starting it."""
     last_events = []

@@ -56,7 +56,6 @@ def relabel(op, ref, **labels):
 
 
 @pytest.mark.full(keep=2)
-@pytest.mark.rule("3.1", "3.2", "3.3", "3.4")
 @pytest.mark.parametrize(
     ("controllers", "options", "expected"),
     [
@@ -77,7 +76,6 @@ def test_controllers_share_watches_where_possible(replicas, registry, declare, c
     assert selectors(group) == expected
 
 
-@pytest.mark.rule("3.4")
 def test_keep_policy_without_a_finalizer_leaves_the_selector_to_the_server(replicas, registry, declare):
     settings = declare(ON)
     settings.finalizers.on_leave = "keep"
@@ -128,7 +126,6 @@ def test_event_reaches_only_the_consumers_of_its_watch(event_injector, registry,
     assert not op.filtered()
 
 
-@pytest.mark.rule("2.15")
 def test_discarded_change_is_reconciled_once_the_relist_succeeds(event_injector, registry, declare):
     settings = declare(ALL)
     settings.parallel.conflict = "discard"
@@ -172,7 +169,6 @@ def test_deletion_releases_the_memo(event_injector, registry):
 # Objects that leave a selector.
 
 
-@pytest.mark.rule("8.11")
 @pytest.mark.parametrize("strategy", ["shared", "per-controller"])
 def test_finalizer_stays_until_no_controller_selects_the_object(event_injector, registry, declare, strategy):
     op = event_injector(registry, declare(ON, ALSO, strategy=strategy, on_leave="finalize"))
@@ -338,7 +334,6 @@ def test_write_reaches_every_cache_of_the_kind_while_the_watches_lag(event_injec
     assert seen == [("primary", 1), ("secondary", 2), ("primary", 2)]
 
 
-@pytest.mark.rule("13.7")
 @pytest.mark.parametrize(("namespace", "reconciles"), [("one", 2), ("unwatched", 1)])
 def test_child_missing_from_a_list_counts_only_in_a_watched_namespace(event_injector, registry, namespace, reconciles):
 
@@ -366,7 +361,6 @@ def test_child_missing_from_a_list_counts_only_in_a_watched_namespace(event_inje
 # Triggers and inspection.
 
 
-@pytest.mark.rule("12.7")
 def test_trigger_is_queued_by_each_named_controller_that_selects_the_object(event_injector, registry, declare):
     op = event_injector(registry, declare(ON, ALL, ALSO))
     web = op.add("webapps", "a", labels={"also": "yes"})

@@ -10,8 +10,6 @@ import opkit
 from opkit.testing import WebhookFailed
 from tests.unit.runtime.conftest import WEBAPPS
 
-pytestmark = pytest.mark.rule("6.1")
-
 
 async def throw(error):
     raise error
@@ -40,7 +38,6 @@ def conditions(op, app):
     return {condition["type"]: condition for condition in op.get(app).status["conditions"]}
 
 
-@pytest.mark.rule("6.6")
 @pytest.mark.parametrize("library", [opkit, kopf])
 def test_a_group_of_permanent_errors_is_not_retried_and_names_them(webapps, library, caplog):
     op = webapps(failing(library.PermanentError("no region"), opkit.PermanentError("bad tier")), health=True)
@@ -54,7 +51,6 @@ def test_a_group_of_permanent_errors_is_not_retried_and_names_them(webapps, libr
     assert message in caplog.text and "Traceback" not in caplog.text
 
 
-@pytest.mark.rule("6.6")
 @pytest.mark.parametrize("other", [RuntimeError("down"), opkit.TemporaryError("down"), opkit.Throttled(1)], ids=repr)
 def test_a_group_with_any_other_error_is_retried(webapps, other):
     op = webapps(failing(opkit.PermanentError("no region"), other), health=True)
@@ -63,7 +59,6 @@ def test_a_group_with_any_other_error_is_retried(webapps, other):
     assert len(op.calls()) > 2 and "Stalled" not in conditions(op, app)
 
 
-@pytest.mark.rule("6.6")
 def test_a_returned_failure_keeps_the_meaning_of_its_group(webapps):
     op = webapps(lambda: opkit.failure("invalid", error=ExceptionGroup("checks", [opkit.PermanentError()])))
     op.add("webapps", "a")
@@ -71,7 +66,6 @@ def test_a_returned_failure_keeps_the_meaning_of_its_group(webapps):
     assert len(op.calls()) == 1
 
 
-@pytest.mark.rule("6.2")
 @pytest.mark.parametrize("role", ["reconcile", "finalizer"])
 @pytest.mark.parametrize(
     "errors",
@@ -92,7 +86,6 @@ def test_the_longest_delay_applies(webapps, role, errors):
     assert pauses(op)[-2:] == pytest.approx([40, 40]) and len(op.calls("handler")) == 3
 
 
-@pytest.mark.rule("6.3")
 def test_a_short_delay_does_not_lift_the_backoff_of_another_error(webapps):
     op = webapps(failing(opkit.TemporaryError(delay=0.1), RuntimeError()))
     op.add("webapps", "a")
@@ -100,7 +93,6 @@ def test_a_short_delay_does_not_lift_the_backoff_of_another_error(webapps):
     assert pauses(op) == pytest.approx([1, 2, 4], rel=0.11)
 
 
-@pytest.mark.rule("6.6")
 def test_an_unknown_outcome_in_a_group_outlasts_the_attempts(webapps):
     op = webapps(failing(opkit.OutcomeUnknown(), RuntimeError()), retry=opkit.Retry(attempts=1))
     op.add("webapps", "a")
@@ -108,7 +100,6 @@ def test_an_unknown_outcome_in_a_group_outlasts_the_attempts(webapps):
     assert len(op.calls()) > 2
 
 
-@pytest.mark.rule("6.8")
 def test_a_group_of_conflicts_gets_the_quick_retries(webapps):
     op = webapps(failing(opkit.Conflict(), opkit.Conflict()))
     op.add("webapps", "a")
@@ -157,7 +148,6 @@ def test_a_startup_handler_is_retried_after_temporary_errors(registry, webapps, 
     assert "TemporaryError: no DNS; TemporaryError: no vault" in caplog.text
 
 
-@pytest.mark.rule("23.1")
 @pytest.mark.parametrize("on_failure", ["fail", "ignore"])
 def test_a_denial_in_a_group_rejects_the_request(registry, webapps, on_failure):
     opkit.validate(*WEBAPPS, on_failure=on_failure, registry=registry)(failing(opkit.Denied("no such region")))
@@ -165,7 +155,6 @@ def test_a_denial_in_a_group_rejects_the_request(registry, webapps, on_failure):
         webapps().add("webapps", "a")
 
 
-@pytest.mark.rule("23.1")
 @pytest.mark.parametrize("denials", [[], [opkit.Denied("no such region")]])
 def test_a_webhook_logs_the_errors_in_a_group_without_the_objects_values(registry, webapps, denials, caplog):
     password = "swordfish"

@@ -29,7 +29,6 @@ def recorded_events(op):
     return [(event["message"], event["count"]) for event in op.list("events")]
 
 
-@pytest.mark.rule("17.5")
 def test_repeated_failure_records_one_event(failing):
     """Numbers and IDs in the message do not make it a different failure."""
     op = failing(*(TemporaryError(f"no answer from 10.0.0.{n} after {n} s, id {n:x}f-{n}") for n in range(100)))
@@ -41,7 +40,6 @@ def test_repeated_failure_records_one_event(failing):
     assert event["involvedObject"]["name"] == "shop" and event["count"] == 1
 
 
-@pytest.mark.rule("17.5")
 def test_different_failure_records_a_new_event(failing):
     errors = [
         TemporaryError("a"),
@@ -56,7 +54,6 @@ def test_different_failure_records_a_new_event(failing):
     assert len(recorded_events(op)) == 5
 
 
-@pytest.mark.rule("17.5")
 def test_alternating_failures_record_one_event_each(failing):
     op = failing(*(TemporaryError("the left one is down" if n % 2 else "the right one is down") for n in range(100)))
     op.advance(3600)
@@ -64,7 +61,6 @@ def test_alternating_failures_record_one_event_each(failing):
     assert sorted(count for _, count in recorded_events(op)) == [1, 1]
 
 
-@pytest.mark.rule("17.5")
 def test_event_lost_in_an_outage_is_recorded_by_a_retry(failing):
     op = failing(*(TemporaryError("a") for _ in range(100)))
     op.fail("create", "events").times(20, status=503)
@@ -84,7 +80,6 @@ def test_event_dropped_on_leadership_loss_is_recorded_later(failing):
     assert recorded_events(op) == [("reconcile failed: TemporaryError: a", 1)]
 
 
-@pytest.mark.rule("17.5")
 @pytest.mark.full
 def test_events_dropped_from_a_full_buffer_are_recorded_by_retries(webapps, monkeypatch):
     monkeypatch.setattr(recorder, "_WAITING", 5)
@@ -102,7 +97,6 @@ def test_events_dropped_from_a_full_buffer_are_recorded_by_retries(webapps, monk
     assert {event["involvedObject"]["name"] for event in op.list("events")} == names
 
 
-@pytest.mark.rule("17.5")
 def test_failure_after_a_success_increments_the_event_count(failing):
     op = failing(TemporaryError("a"), None, TemporaryError("a"), TemporaryError("a"))
     op.settle()
@@ -112,7 +106,6 @@ def test_failure_after_a_success_increments_the_event_count(failing):
     assert recorded_events(op) == [("reconcile failed: TemporaryError: a", 2)]
 
 
-@pytest.mark.rule("17.5")
 @pytest.mark.parametrize(
     "error, expected",
     [
@@ -170,7 +163,6 @@ def test_failure_to_attach_a_finalizer_records_an_event(webapps):
     assert message == "attaching example.com/clean: 403 Forbidden: you may not"
 
 
-@pytest.mark.rule("17.5")
 def test_throttled_patch_records_no_event(webapps):
 
     async def reconcile(patch):
@@ -183,7 +175,6 @@ def test_throttled_patch_records_no_event(webapps):
     assert op.get("webapps", "shop").status == {"n": 1} and recorded_events(op) == []
 
 
-@pytest.mark.rule("17.5")
 def test_cancelled_reconcile_records_no_event(webapps):
 
     async def reconcile():
@@ -198,7 +189,6 @@ def test_cancelled_reconcile_records_no_event(webapps):
     assert recorded_events(op) == []
 
 
-@pytest.mark.rule("17.5")
 def test_no_failure_events_for_event_objects(event_injector, registry):
     """A failing controller of Events would otherwise feed itself forever."""
 
@@ -233,7 +223,6 @@ def test_failure_events_can_be_disabled(failing):
     assert recorded_events(op) == []
 
 
-@pytest.mark.rule("17.6")
 def test_failure_events_are_excluded_from_recorded_writes(failing):
     op = failing(TemporaryError("a"), None, TemporaryError("a"))
     op.settle()

@@ -124,7 +124,6 @@ def test_removal_falls_back_to_the_currently_served_version():
     assert writes.asked == [WEBAPPS, writes.now]
 
 
-@pytest.mark.rule("8.3")
 @pytest.mark.parametrize(("status", "requests"), [(409, 10), (422, 10), (403, 1), (500, 1)])
 def test_conflict_is_tried_ten_times_and_other_errors_once(status, requests):
     writes = Writer(*[ApiError(status=status)] * 20, live=[webapp(version=str(n)) for n in range(20)])

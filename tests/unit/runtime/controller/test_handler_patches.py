@@ -58,7 +58,6 @@ def settle(controller, report):
     )
 
 
-@pytest.mark.rule("7.2")
 @pytest.mark.parametrize(
     ("outcome", "sent"), [(Outcome.SUCCESS, True), (Outcome.FAILURE, True), (Outcome.CANCELLED, False)]
 )
@@ -107,7 +106,6 @@ def test_a_patch_is_sent_once(harness):
     assert writes.sent == [("v1", PATCH)]
 
 
-@pytest.mark.rule("14.2")
 def test_patch_uses_the_reconciled_api_version_while_it_is_served(harness):
     controller, writes = harness
     controller.resource.move(LATER)
@@ -129,7 +127,6 @@ def test_patch_of_a_missing_object_is_not_retried_in_another_version(harness):
     assert [version for version, _ in writes.sent] == ["v1", "v1"]
 
 
-@pytest.mark.rule("14.2")
 def test_patch_uses_a_status_subresource_added_during_the_reconcile(harness):
     controller, writes = harness
     controller.resource.move(Resource("example.com", "v1", "webapps", subresources=frozenset({"status"})))

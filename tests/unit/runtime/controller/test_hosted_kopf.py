@@ -254,7 +254,6 @@ STORAGES = {
 @pytest.mark.parametrize(
     ("kind", "storage"), [*((kind, "default") for kind in KINDS), ("configmaps", "prefix"), ("webapps", "status")]
 )
-@pytest.mark.rule("22.11")
 @pytest.mark.full(keep=2)
 def test_kopfs_state_triggers_no_reconcile(start, shared, kind, storage):
     resource, strategy, fields = KINDS[kind]
@@ -267,7 +266,6 @@ def test_kopfs_state_triggers_no_reconcile(start, shared, kind, storage):
 
 
 @pytest.mark.parametrize("storage", ["default", "prefix"])
-@pytest.mark.rule("22.11")
 @pytest.mark.full(keep=1)
 def test_real_change_by_a_kopf_handler_triggers_a_reconcile(start, shared, storage):
     """Also if kopf's state changes in the same write, and if the annotation has kopf's custom prefix."""
@@ -305,7 +303,6 @@ def test_create_handler_is_not_called_if_the_deletion_precedes_the_finalizer(sta
     assert not shared.calls and not kopf_complaints(caplog)
 
 
-@pytest.mark.rule("22.11")
 def test_kopfs_state_on_a_child_does_not_trigger_its_owner(start, shared):
     source = """
         @opkit.reconcile(*WEBAPPS, owns=["configmaps"])

@@ -11,8 +11,6 @@ from opkit._runtime.writer.field_managers import finalizer_manager, managers_of_
 from opkit.settings import FinalizerSettings
 from tests.unit.sharedqueue.group import Group
 
-pytestmark = pytest.mark.rule("8.11")
-
 BUCKETS = "buckets.v1.example.com"
 CLEANUP = "example.com/cleanup"
 RED = {"team": "red"}
@@ -38,7 +36,6 @@ def skipped_cleanups(op):
     return [event["message"] for event in warnings if event["reason"] == "CleanupSkipped"]
 
 
-@pytest.mark.rule("3.4")
 @pytest.mark.parametrize("strategy", ["shared", "per-controller"])
 @pytest.mark.parametrize("selector", [{"label_selector": RED}, {"field_selector": "status.phase!=Failed"}])
 @pytest.mark.parametrize("is_observed", [True, False])

@@ -4,8 +4,6 @@ import pytest
 
 import opkit
 
-pytestmark = pytest.mark.rule("3.4")
-
 CLEANUP = "example.com/cleanup"
 RED = {"team": "red"}
 NO_LABELS = {"metadata": {"labels": None}}

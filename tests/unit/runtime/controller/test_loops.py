@@ -11,8 +11,6 @@ import pytest
 import opkit
 from opkit._runtime.controller import loops as detector
 
-pytestmark = pytest.mark.rule("7.41")
-
 APPS = "apps.v1.example.com"
 WEB = ("deployments", "web")
 POD = {"containers": [{"name": "main", "image": "work:1"}]}

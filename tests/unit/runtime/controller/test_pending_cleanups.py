@@ -11,7 +11,6 @@ from tests.unit.sharedqueue.group import Group
 APPS = ("example.com", "v1", "apps")
 
 
-@pytest.mark.rule("8.7")
 @pytest.mark.parametrize("cause", ["deleted", "unselected"])
 @pytest.mark.parametrize("way", ["result", "argument"])
 def test_a_finalizer_that_requeues_is_called_again(event_injector, registry, cause, way):
@@ -42,7 +41,6 @@ def test_a_finalizer_that_requeues_is_called_again(event_injector, registry, cau
     assert not any(one.meta.get("finalizers") for one in op.list("apps"))
 
 
-@pytest.mark.rule("8.11")
 @pytest.mark.parametrize("watch", list(opkit.WatchStrategy))
 @pytest.mark.parametrize("is_deleted_first", [True, False])
 def test_leaving_the_selector_does_not_end_a_cleanup_that_has_begun(event_injector, registry, watch, is_deleted_first):
@@ -71,7 +69,6 @@ def test_leaving_the_selector_does_not_end_a_cleanup_that_has_begun(event_inject
     assert not op.exists(app)
 
 
-@pytest.mark.rule("8.11")
 def test_a_shared_queue_keeps_a_finalizer_that_it_cannot_finish(registry, caplog):
     opkit.reconcile(*APPS, label_selector="on", registry=registry)(lambda: None)
     opkit.finalizer(*APPS, name="a.io/b", registry=registry)(lambda: opkit.success(requeue_after=10))

@@ -7,8 +7,6 @@ import pytest
 
 import opkit
 
-pytestmark = pytest.mark.rule("3.10")
-
 WEBAPPS = "webapps.v1.example.com"
 DATA = {"key": "dg=="}
 

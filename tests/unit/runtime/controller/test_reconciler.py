@@ -92,7 +92,6 @@ def named(given):
     return f"{type(given).__name__}-{given}" if isinstance(given, (int, str)) else type(given).__name__
 
 
-@pytest.mark.rule("6.1")
 @pytest.mark.parametrize("returned", [1, 0, "", "done", {}, [], True, False, object(), ValueError("x")], ids=named)
 @pytest.mark.full(keep=4)
 def test_invalid_return_value_is_a_failure(run_once, returned):
@@ -116,7 +115,6 @@ def raising(error, is_async):
     return asynchronous if is_async else plain
 
 
-@pytest.mark.rule("6.1")
 @pytest.mark.parametrize("error", [ValueError("x"), SystemExit(3), KeyboardInterrupt(), BaseException("x")], ids=repr)
 @pytest.mark.parametrize("is_async", [True, False], ids=["async", "plain"])
 @pytest.mark.full(keep=2)
@@ -135,7 +133,6 @@ def test_stop_iteration_and_generator_exit_are_failures(run_once, error, is_asyn
     assert call.outcome == "failure" and type(error).__name__ in repr(call.error) + repr(call.error.__cause__)
 
 
-@pytest.mark.rule("6.10")
 def test_cancelled_error_raised_by_the_handler_is_a_failure(run_once):
 
     async def handler():
@@ -144,7 +141,6 @@ def test_cancelled_error_raised_by_the_handler_is_a_failure(run_once):
     assert run_once(handler).outcome == "failure"
 
 
-@pytest.mark.rule("6.10")
 def test_a_handler_that_cancels_its_own_task_fails_and_is_retried(webapps, outcomes):
 
     async def handler(attempt):
@@ -158,7 +154,6 @@ def test_a_handler_that_cancels_its_own_task_fails_and_is_retried(webapps, outco
     assert outcomes(op) == ["failure", "success"]
 
 
-@pytest.mark.rule("6.10")
 @pytest.mark.parametrize("ends", ["returns", "raises", "awaits"])
 def test_handler_that_cancels_its_own_task_still_sends_its_patch(webapps, outcomes, ends):
 
@@ -269,7 +264,6 @@ def test_a_timeout_counts_as_an_attempt(webapps):
     assert [(call.attempt, call.at) for call in op.calls()] == [(1, 0), (2, 2), (3, 5)]
 
 
-@pytest.mark.rule("15.1")
 def test_failure_message_appears_in_the_decision_log(webapps):
 
     async def handler():

@@ -89,7 +89,6 @@ def test_success_schedules_nothing_but_the_resync(scripted, result):
     assert waiting.trigger == {Trigger.RESYNC} and waiting.attempt == 1
 
 
-@pytest.mark.rule("6.2")
 @pytest.mark.parametrize("after", [60, 60.0, datetime.timedelta(minutes=1)], ids=repr)
 def test_requeue_after_is_exact(scripted, after):
     op = scripted(opkit.success(requeue_after=after), None)
@@ -98,7 +97,6 @@ def test_requeue_after_is_exact(scripted, after):
     assert op.script.runs[1][2] == {Trigger.REQUEUE}
 
 
-@pytest.mark.rule("6.2")
 def test_requeue_after_zero_does_not_starve_other_objects(webapps):
     order = []
 
@@ -113,7 +111,6 @@ def test_requeue_after_zero_does_not_starve_other_objects(webapps):
     assert order == ["a", "b", "c", "a", "a"]
 
 
-@pytest.mark.rule("4.5")
 def test_earlier_event_replaces_the_pending_requeue(scripted):
     op = scripted(opkit.success(requeue_after=2))
     for n in range(2, 12):
@@ -124,7 +121,6 @@ def test_earlier_event_replaces_the_pending_requeue(scripted):
     assert len(op.scheduled()) == 1
 
 
-@pytest.mark.rule("6.3")
 def test_backoff_and_attempt_number_grow_with_each_failure(scripted):
     op = scripted(FAILED, FAILED, FAILED, FAILED, None)
     op.settle()
@@ -133,14 +129,12 @@ def test_backoff_and_attempt_number_grow_with_each_failure(scripted):
     assert op.script.runs[1][2] == {Trigger.RETRY}
 
 
-@pytest.mark.rule("6.3")
 def test_backoff_is_capped(scripted):
     op = scripted(FAILED, settings=settings(Retry(initial=1, factor=10, maximum=50, jitter=0)))
     op.advance(250)
     assert op.script.times() == [0, 1, 11, 61, 111, 161, 211]
 
 
-@pytest.mark.rule("6.3")
 def test_jitter_spreads_the_backoff(webapps):
 
     async def reconcile():
@@ -161,7 +155,6 @@ def test_a_huge_number_of_failures_does_not_overflow(scripted):
     assert len(op.script.runs) == 301
 
 
-@pytest.mark.rule("6.1")
 def test_success_resets_the_attempt_number(scripted):
     op = scripted(FAILED, FAILED, None, FAILED, None)
     op.settle()
@@ -170,7 +163,6 @@ def test_success_resets_the_attempt_number(scripted):
     assert op.script.attempts() == [1, 2, 3, 1, 2]
 
 
-@pytest.mark.rule("6.2")
 @pytest.mark.parametrize(
     "failed",
     [
@@ -186,7 +178,6 @@ def test_failure_with_a_delay_is_retried_after_exactly_that_delay(scripted, fail
     assert op.script.times() == [0, 60] and op.script.attempts() == [1, 2]
 
 
-@pytest.mark.rule("6.2")
 def test_temporary_error_without_a_delay_uses_the_retry_policy(scripted):
     op = scripted(opkit.TemporaryError("later"), None)
     op.settle()
@@ -201,7 +192,6 @@ def test_invalid_delay_falls_back_to_the_retry_policy(scripted, delay):
     assert op.script.times() == [0, 1]
 
 
-@pytest.mark.rule("6.6")
 @pytest.mark.parametrize("error", [opkit.PermanentError("no"), kopf.PermanentError("no")], ids=["opkit", "kopf"])
 def test_a_permanent_error_is_not_retried(scripted, error):
     op = scripted(error, settings=settings(resync=1000))
@@ -222,7 +212,6 @@ def test_subclass_of_permanent_error_is_not_retried(scripted):
     assert len(op.script.runs) == 1
 
 
-@pytest.mark.rule("6.6")
 def test_retries_stop_at_the_attempt_limit(scripted):
     op = scripted(FAILED, settings=settings(Retry(jitter=0, attempts=3), resync=10_000))
     op.settle()
@@ -240,7 +229,6 @@ def given_up(scripted):
     return op
 
 
-@pytest.mark.rule("6.7")
 def test_new_generation_resets_exhausted_retries(scripted):
     op = given_up(scripted)
     op.modify(op.web, {"spec": {"n": 2}})
@@ -248,7 +236,6 @@ def test_new_generation_resets_exhausted_retries(scripted):
     assert op.script.attempts() == [1, 2]
 
 
-@pytest.mark.rule("6.7")
 def test_manual_trigger_resets_exhausted_retries(scripted):
     op = given_up(scripted)
     assert op.trigger(op.web)
@@ -256,14 +243,12 @@ def test_manual_trigger_resets_exhausted_retries(scripted):
     assert op.script.attempts() == [1, 2]
 
 
-@pytest.mark.rule("6.7")
 def test_resync_resets_exhausted_retries(scripted):
     op = given_up(scripted)
     op.advance(11_500)
     assert op.script.attempts()[:2] == [1, 2]
 
 
-@pytest.mark.rule("6.4")
 def test_event_during_backoff_runs_early_once_without_using_an_attempt(scripted):
     op = scripted(
         FAILED,
@@ -296,7 +281,6 @@ def test_an_early_run_that_succeeds_ends_the_backoff(scripted):
     assert op.script.times() == [0, 10] and not op.scheduled()
 
 
-@pytest.mark.rule("6.5")
 def test_new_generation_resets_the_backoff(scripted):
     op = scripted(FAILED, FAILED, FAILED, None, settings=settings(Retry(initial=100, jitter=0)))
     op.advance(150)
@@ -306,7 +290,6 @@ def test_new_generation_resets_the_backoff(scripted):
     assert op.script.times() == [0, 100, 150, 250] and op.script.attempts() == [1, 2, 1, 2]
 
 
-@pytest.mark.rule("6.8")
 @pytest.mark.parametrize(
     "conflicts, times, attempts",
     [
@@ -331,7 +314,6 @@ def test_conflict_counts_as_an_attempt_from_the_third_in_a_row(webapps, conflict
     assert all(0 < gap <= 1 for gap in gaps[:2]) and all(gap == 10 for gap in gaps[2:])
 
 
-@pytest.mark.rule("6.8")
 def test_success_resets_the_conflict_count(webapps):
     answers = [409, None, 409, 409, None]
     attempts = []
@@ -349,7 +331,6 @@ def test_success_resets_the_conflict_count(webapps):
     assert attempts == [1] * 5
 
 
-@pytest.mark.rule("6.12")
 @pytest.mark.parametrize("resync, expected", [(1000, True), (None, False)])
 def test_resync_runs_without_events_unless_disabled(scripted, resync, expected):
     op = scripted(None, resync=resync)
@@ -358,7 +339,6 @@ def test_resync_runs_without_events_unless_disabled(scripted, resync, expected):
     assert all(trigger == {Trigger.RESYNC} for _, _, trigger in op.script.runs[1:])
 
 
-@pytest.mark.rule("6.12")
 def test_resync_interval_varies_by_ten_percent(scripted):
     op = scripted(None, resync=1000)
     op.advance(20_000)
@@ -366,7 +346,6 @@ def test_resync_interval_varies_by_ten_percent(scripted):
     assert len(gaps) > 15 and all(900 <= gap <= 1100 for gap in gaps) and len(set(gaps)) > 10
 
 
-@pytest.mark.rule("6.12")
 def test_the_first_resyncs_are_spread_over_ten_percent(webapps):
     op = webapps(resync=1000)
     for number in range(200):
@@ -377,7 +356,6 @@ def test_the_first_resyncs_are_spread_over_ten_percent(webapps):
     assert all(sum(low <= due < low + 50 for due in dues) > 25 for low in (900, 950, 1000, 1050))
 
 
-@pytest.mark.rule("6.12")
 def test_requeue_replaces_the_resync(scripted):
     op = scripted(opkit.success(requeue_after=5000), resync=100)
     op.drain()
@@ -387,7 +365,6 @@ def test_requeue_replaces_the_resync(scripted):
 # Patches.
 
 
-@pytest.mark.rule("7.2")
 def test_status_is_patched_through_its_subresource(webapps):
 
     async def reconcile(patch):
@@ -403,7 +380,6 @@ def test_status_is_patched_through_its_subresource(webapps):
     assert [write.subresource for write in op.writes()] == [None, "status"]
 
 
-@pytest.mark.rule("7.2")
 @pytest.mark.parametrize("error", [RuntimeError("x"), opkit.PermanentError("x"), opkit.TemporaryError("x", delay=9)])
 def test_the_patch_of_a_failed_run_is_sent_too(webapps, error):
 
@@ -417,7 +393,6 @@ def test_the_patch_of_a_failed_run_is_sent_too(webapps, error):
     assert op.get(web).status == {"error": "x"}
 
 
-@pytest.mark.rule("7.2")
 def test_without_status_subresource_the_status_goes_to_the_object(webapps):
 
     async def reconcile(patch):
@@ -431,7 +406,6 @@ def test_without_status_subresource_the_status_goes_to_the_object(webapps):
 
 
 @pytest.mark.full(keep=2)
-@pytest.mark.rule("7.20")
 @pytest.mark.parametrize("value", [0, False, "", [], {}], ids=repr)
 def test_falsy_values_are_stored(webapps, value):
 
@@ -459,7 +433,6 @@ def test_rejected_patch_retries_the_reconcile(webapps, outcomes, status):
     assert len(op.calls()) == 2 and op.get(web).status == {"phase": "Ready"}
 
 
-@pytest.mark.rule("7.2")
 def test_rejected_spec_patch_does_not_block_the_status_patch(webapps):
 
     async def reconcile(patch, attempt):
@@ -525,7 +498,6 @@ def test_late_patch_does_not_apply_to_a_recreated_object(webapps, part):
     assert [call.uid for call in op.calls()] == [web.uid, again.uid]
 
 
-@pytest.mark.rule("6.9")
 @pytest.mark.parametrize("retry_after, at", [(30, 30)])
 def test_throttled_patch_waits_without_using_an_attempt(webapps, retry_after, at):
     attempts = []
@@ -541,7 +513,6 @@ def test_throttled_patch_waits_without_using_an_attempt(webapps, retry_after, at
     assert attempts == [1, 1] and at <= op.calls()[1].at <= at * 1.1
 
 
-@pytest.mark.rule("6.3")
 def test_rejected_patch_backs_off_only_that_object(webapps):
 
     async def reconcile(patch, name):
@@ -560,7 +531,6 @@ def test_rejected_patch_backs_off_only_that_object(webapps):
 # Edge cases of patches.
 
 
-@pytest.mark.rule("7.20")
 @pytest.mark.parametrize("subresource", [True, False], ids=["subresource", "no-subresource"])
 def test_status_of_none_removes_the_status(event_injector, registry, subresource):
 
@@ -650,7 +620,6 @@ def test_unserializable_patch_is_recorded_as_a_failed_call(event_injector, regis
 # Throttling and early runs.
 
 
-@pytest.mark.rule("6.9")
 @pytest.mark.parametrize("status", [429, 503])
 @pytest.mark.parametrize("strategy", ["by-generation", "by-resource-version"])
 @pytest.mark.full(keep=2)
@@ -689,7 +658,6 @@ def test_events_cause_one_early_run_per_requested_delay(event_injector, registry
     assert len(op.calls()) == 2
 
 
-@pytest.mark.rule("6.7")
 def test_event_after_exhausted_retries_causes_one_run_without_retries(scripted):
     op = scripted(
         FAILED,
@@ -724,7 +692,6 @@ def test_the_metadata_of_a_patch_acts_as_a_dict():
 
 
 @pytest.mark.full(keep=2)
-@pytest.mark.rule("6.6")
 @pytest.mark.parametrize("error_condition", [None, "Ready"])
 @pytest.mark.parametrize("status", [429, 500])
 def test_the_result_of_a_permanent_error_is_stored_before_giving_up(event_injector, error_condition, status):

@@ -6,8 +6,6 @@ import pytest
 
 import opkit
 
-pytestmark = pytest.mark.rule("8.4")
-
 WEBAPPS = "webapps.v1.example.com"
 THEIRS = ["other.io/hold"]
 CHILD = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "child"}}

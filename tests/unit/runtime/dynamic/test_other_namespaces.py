@@ -7,8 +7,6 @@ import pytest
 import opkit
 from tests.unit.runtime.dynamic.bundles import BUNDLES, SECRET, SHOP, child, follower, last_error, named, target
 
-pytestmark = pytest.mark.rule("13.38")
-
 FOREIGN = child("Secret", "database", namespace="payments", data={"color": "cmVk"})
 TO_FOREIGN = {**target(FOREIGN), "namespace": "payments"}
 REFUSAL = "the reference to Secret payments/database leaves the object's namespace"

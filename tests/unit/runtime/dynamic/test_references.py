@@ -20,8 +20,6 @@ from tests.unit.runtime.dynamic.bundles import (
     watched,
 )
 
-pytestmark = pytest.mark.rule("13.38")
-
 
 def color(op):
     op.advance(5)

@@ -58,7 +58,7 @@ def crd(status, **version):
     }
 
 
-@pytest.mark.rule("24.1", "24.3")
+@pytest.mark.rule("24.3")
 @pytest.mark.opkit_faults
 @pytest.mark.full(keep=1)
 def test_one_resource_is_created_and_deleted(event_injector, declare, service):
@@ -71,7 +71,6 @@ def test_one_resource_is_created_and_deleted(event_injector, declare, service):
     assert (service.tokens, service.created, op.exists(app)) == ({}, 1, False)
 
 
-@pytest.mark.rule("24.1")
 def test_a_stored_value_needs_no_request(event_injector, declare, service):
     op = event_injector(declare())
     app = op.add("apps", "a")
@@ -113,7 +112,6 @@ def test_a_finalizer_resolves_an_unknown_outcome(event_injector, declare, servic
     assert (op.exists(app), service.tokens, service.created) == (False, {}, was_made)
 
 
-@pytest.mark.rule("24.5")
 @pytest.mark.parametrize("repair", ["store", "retry"])
 @pytest.mark.full(keep=2)
 def test_without_find_only_a_user_resolves_an_unknown_outcome(event_injector, declare, service, repair):
@@ -133,7 +131,6 @@ def test_without_find_only_a_user_resolves_an_unknown_outcome(event_injector, de
     assert (op.get(app).status["id"], service.created, op.calls()[-1].outcome) == ("r1", 1, "success")
 
 
-@pytest.mark.rule("24.6")
 @pytest.mark.parametrize("error", [opkit.NotCreated("no"), opkit.Throttled(1)], ids=["NotCreated", "Throttled"])
 def test_a_certain_failure_is_repeated_at_once_by_any_process(event_injector, declare, service, error):
     op = event_injector(declare(has_find=False))
@@ -145,7 +142,7 @@ def test_a_certain_failure_is_repeated_at_once_by_any_process(event_injector, de
     assert op.get(app).status["id"] == "r1"
 
 
-@pytest.mark.rule("24.3", "24.6")
+@pytest.mark.rule("24.3")
 @pytest.mark.parametrize("step", ["intent", "result"])
 def test_a_live_process_needs_no_find_after_a_failed_write(event_injector, declare, service, step, mocker):
     op = event_injector(declare(has_find=False))
@@ -173,7 +170,7 @@ def test_a_lost_status_is_found_again(event_injector, declare, service):
     assert (op.get(app).status["id"], service.created) == ("r1", 1)
 
 
-@pytest.mark.rule("24.1", "24.3")
+@pytest.mark.rule("24.3")
 @pytest.mark.parametrize(
     ("definition", "message"),
     [
@@ -377,7 +374,7 @@ def test_an_imported_id_survives_however_the_call_is_spelled(event_injector, reg
     assert ("declare the fields" in caplog.text) == (declared is None)
 
 
-@pytest.mark.rule("24.7", "24.8")
+@pytest.mark.rule("24.7")
 @pytest.mark.parametrize("way", ["forget", "patch", "model"])
 def test_a_resource_that_was_deleted_outside_is_replaced(event_injector, registry, service, way):
     @opkit.reconcile(*APPS, registry=registry)

@@ -59,7 +59,7 @@ def peer_of(source, phase, state="live"):
     return Peer("own", "a", "default", digest_of("r1"), record_of(source, phase), state == "marked", state == "deleted")
 
 
-@pytest.mark.rule("24.10", "24.13")
+@pytest.mark.rule("24.10")
 @table("""
     source         phase        value  writer    expected
     none           -            r1     client    unconfirmed
@@ -97,7 +97,7 @@ def test_the_phase_of_an_object_with_an_id(source, phase, value, writer, expecte
     assert marked == ("imported" if expected in ("shared", "unconfirmed") else expected)
 
 
-@pytest.mark.rule("24.4", "24.5", "24.9", "24.12")
+@pytest.mark.rule("24.4", "24.9", "24.12")
 @table("""
     source       phase        reason           without_find     with_find        with_adopt
     none         -            NEW              CREATE           CREATE           ADOPT

@@ -264,7 +264,6 @@ def declare_replacing(registry, service, create_grace=60, **forget_options):
     return registry
 
 
-@pytest.mark.rule("24.8")
 @pytest.mark.parametrize("grace", [60, 300])
 def test_a_new_resource_is_forgotten_only_after_its_grace_period(event_injector, registry, service, grace):
     op = event_injector(declare_replacing(registry, service, grace))
@@ -277,7 +276,7 @@ def test_a_new_resource_is_forgotten_only_after_its_grace_period(event_injector,
     assert service.created == 2
 
 
-@pytest.mark.rule("24.2", "24.8")
+@pytest.mark.rule("24.2")
 @pytest.mark.parametrize("fault", [(None, True), (opkit.NotCreated("no"), False), (TimeoutError(), True)])
 @pytest.mark.full(keep=2)
 def test_each_replacement_gets_a_new_token(event_injector, registry, service, fault):

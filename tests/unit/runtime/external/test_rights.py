@@ -65,7 +65,6 @@ def test_an_object_that_lost_its_record_keeps_working_and_is_told_how_to_regain_
     assert (service.created, service.tokens) == (1, {})
 
 
-@pytest.mark.rule("24.13")
 @pytest.mark.parametrize("is_reconciled", [False, True])
 def test_the_mark_hands_a_resource_over(start, service, is_reconciled):
     op, app = restore_elsewhere(start)
@@ -78,7 +77,6 @@ def test_the_mark_hands_a_resource_over(start, service, is_reconciled):
     assert list(warnings(op)) == ["ExternalResourceShared"]
 
 
-@pytest.mark.rule("24.13")
 @pytest.mark.parametrize("original", ["recorded", "lost its record", "lost its status"])
 @pytest.mark.parametrize("claim", ["none", "status", "adopt"])
 @pytest.mark.full(keep=4)
@@ -98,7 +96,6 @@ def test_the_mark_gives_no_access_to_the_resource_of_another_object(start, servi
     assert list(service.tokens) == ["r1"]
 
 
-@pytest.mark.rule("24.13")
 def test_a_mark_in_a_backup_has_no_effect(start, service):
     first = start()
     original = create(first)
@@ -112,7 +109,7 @@ def test_a_mark_in_a_backup_has_no_effect(start, service):
     assert list(service.tokens) == ["r1"]
 
 
-@pytest.mark.rule("24.11", "24.13")
+@pytest.mark.rule("24.11")
 def test_the_old_object_keeps_a_resource_that_was_handed_over(start, service):
     op = start()
     old = create(op)

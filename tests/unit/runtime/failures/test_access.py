@@ -1,6 +1,5 @@
 """Test watch scopes, RBAC failures and proxy settings."""
 
-import pytest
 import yaml
 
 import opkit
@@ -11,7 +10,6 @@ from opkit.testing import FakeEventInjector
 WEBAPPS = ("example.com", "v1", "webapps")
 
 
-@pytest.mark.rule("3.1")
 def test_namespaced_operator_watches_cluster_scoped_objects_once(registry):
     seen = []
 
@@ -36,7 +34,6 @@ def test_namespaced_operator_watches_cluster_scoped_objects_once(registry):
         assert [event["metadata"]["namespace"] for event in op.list("events")] == ["default"]
 
 
-@pytest.mark.rule("6.3")
 def test_transient_403_on_attaching_a_finalizer_is_retried(registry, event_injector):
 
     @opkit.reconcile(*WEBAPPS, registry=registry)
@@ -68,7 +65,6 @@ def login(monkeypatch, tmp_path, cluster):
     return logins.connection_info(kubeconfigs.load())
 
 
-@pytest.mark.rule("20.5")
 def test_kubeconfig_proxy_is_used_and_the_environment_is_ignored(monkeypatch, tmp_path):
     monkeypatch.setenv("HTTPS_PROXY", "http://127.0.0.1:9")
     found = login(monkeypatch, tmp_path, {"server": "https://api:6443", "proxy-url": "http://127.0.0.1:3128"})

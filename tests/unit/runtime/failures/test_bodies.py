@@ -21,7 +21,6 @@ def test_opkit_stores_no_bookkeeping_on_objects(registry, event_injector):
     assert not op.writes() and op.get(secret) == before
 
 
-@pytest.mark.rule("7.20")
 @pytest.mark.parametrize(
     ("written", "expected"),
     [
@@ -40,7 +39,6 @@ def test_none_removes_a_field_and_zero_is_stored(webapps, written, expected):
     assert op.get(web).status == expected
 
 
-@pytest.mark.rule("7.20")
 def test_json_patch_handles_escaped_slashes_and_tildes(webapps):
 
     async def reconcile(cluster, name, namespace):

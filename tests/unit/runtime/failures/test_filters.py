@@ -1,11 +1,8 @@
 """Test edge cases of filters and selectors."""
 
-import pytest
-
 import opkit
 
 
-@pytest.mark.rule("2.3")
 def test_filtered_out_deletion_still_clears_pending_requests(webapps):
 
     async def reconcile():
@@ -22,7 +19,6 @@ def test_filtered_out_deletion_still_clears_pending_requests(webapps):
     assert len(op.calls()) == 1
 
 
-@pytest.mark.rule("3.6")
 def test_filter_sees_only_objects_of_its_resource_and_selector(registry, event_injector):
     asked = []
 

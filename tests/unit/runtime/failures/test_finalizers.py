@@ -56,7 +56,6 @@ def test_legacy_finalizer_is_run_and_removed_but_never_attached(registry, event_
     assert ("old", "old") in cleaned and ("old", "young") not in cleaned
 
 
-@pytest.mark.rule("8.4")
 def test_object_terminating_at_startup_is_only_finalized(registry, event_injector):
     held = {}
 
@@ -76,7 +75,6 @@ def test_object_terminating_at_startup_is_only_finalized(registry, event_injecto
     assert [call.handler for call in op.calls()] == ["cleanup"]
 
 
-@pytest.mark.rule("10.3")
 def test_existing_objects_are_reconciled_at_startup(webapps):
 
     async def reconcile():

@@ -16,7 +16,7 @@ from tests.unit.runtime.invariants.feature_scenario import FeatureScenario, Feat
 from tests.unit.runtime.invariants.scenario import Scenario
 from tests.unit.runtime.invariants.world import World
 
-pytestmark = [pytest.mark.rule("16.14"), pytest.mark.failing_logs]
+pytestmark = pytest.mark.failing_logs
 
 APPS = "apps.v1.example.com"
 

@@ -11,7 +11,6 @@ import opkit
 PACKAGE = Path(opkit.__file__).parent
 
 
-@pytest.mark.rule("4.1")
 def test_ten_edits_leave_one_timer(webapps):
 
     async def reconcile():
@@ -46,7 +45,6 @@ def test_spec_change_preempts_the_delay_of_a_failure(webapps):
     assert len(op.calls()) == 2
 
 
-@pytest.mark.rule("4.7")
 def test_wall_clock_jumps_do_not_affect_due_times(webapps, monkeypatch):
 
     async def reconcile():

@@ -5,7 +5,6 @@ import pytest
 import opkit
 
 
-@pytest.mark.rule("1.11")
 def test_change_missed_by_a_silent_watch_is_reconciled_once(webapps):
 
     async def reconcile(spec):

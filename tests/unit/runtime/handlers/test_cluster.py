@@ -74,7 +74,6 @@ class Lazy:
         return lambda *args, **options: lambda: getattr(self._access, name)(*args, **options)
 
 
-@pytest.mark.rule("7.1")
 def test_get_reads_from_the_server_in_the_reconciled_namespace(within):
 
     def act(cluster, body):
@@ -329,7 +328,6 @@ def test_poll_can_write_any_object_by_name(registry, event_injector):
 # A forgotten await.
 
 
-@pytest.mark.rule("6.1")
 @pytest.mark.parametrize(
     "call",
     [
@@ -569,7 +567,6 @@ def test_a_status_model_may_have_a_field_named_status(event_injector, registry):
     assert op.get(app).status == {"status": "Running", "ready": 2}
 
 
-@pytest.mark.rule("7.4")
 @pytest.mark.parametrize("read", ["get", "list"])
 def test_a_patch_is_sent_if_the_run_has_read_a_newer_state(event_injector, registry, read):
     @opkit.reconcile("example.com", "v1", "apps", owns=["configmaps"], registry=registry)

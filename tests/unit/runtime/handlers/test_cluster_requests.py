@@ -58,7 +58,6 @@ def run(request, webapps):
     return run
 
 
-@pytest.mark.rule("7.21")
 @pytest.mark.parametrize("verb", ["get", "delete"])
 @pytest.mark.parametrize(
     ("resource", "error"),
@@ -79,19 +78,16 @@ def test_missing_ok_hides_only_a_missing_object(run, verb, resource, error):
     assert type(result) is (error or type(None))
 
 
-@pytest.mark.rule("7.21")
 def test_missing_ok_returns_an_existing_object(run):
     assert run(lambda cluster: cluster.get("pods", "web", missing_ok=True))[1].name == "web"
 
 
-@pytest.mark.rule("7.21")
 @pytest.mark.parametrize(("uid", "remains"), [(None, False), ("another", True)])
 def test_missing_ok_deletes_only_the_intended_object(run, uid, remains):
     op, result = run(lambda cluster: cluster.delete("pods", "web", uid=uid, missing_ok=True))
     assert result is None and op.exists("pods", "web") == remains
 
 
-@pytest.mark.rule("7.21")
 def test_missing_ok_does_not_hide_other_conflicts(run):
     _, error = run(
         lambda cluster: cluster.delete("pods", "web", missing_ok=True), lambda op: op.fail("delete").once(status=409)
@@ -99,7 +95,6 @@ def test_missing_ok_does_not_hide_other_conflicts(run):
     assert isinstance(error, opkit.Conflict)
 
 
-@pytest.mark.rule("7.22")
 def test_a_scale_patch_is_sent_and_recorded(run, monkeypatch):
     monkeypatch.setattr(REQUESTS, "is_on", True)
     monkeypatch.setattr(REQUESTS, "seen", set())
@@ -111,7 +106,6 @@ def test_a_scale_patch_is_sent_and_recorded(run, monkeypatch):
     assert {one for one in REQUESTS.seen if one[0] == "apps"} == {("apps", "deployments/scale", "patch")}
 
 
-@pytest.mark.rule("7.22")
 def test_a_fault_can_be_injected_into_a_subresource(run):
     _, error = run(
         lambda cluster: cluster.get("deployments", "web", subresource="scale"),
@@ -120,7 +114,6 @@ def test_a_fault_can_be_injected_into_a_subresource(run):
     assert isinstance(error, opkit.Forbidden)
 
 
-@pytest.mark.rule("7.22")
 def test_a_scale_stays_out_of_the_cache_and_does_not_hide_a_later_patch(webapps):
     seen = []
 
@@ -141,7 +134,6 @@ def test_a_scale_stays_out_of_the_cache_and_does_not_hide_a_later_patch(webapps)
     assert op.skipped_writes() == [] and op.get("deployments", "web").spec["replicas"] == 3
 
 
-@pytest.mark.rule("7.22")
 @pytest.mark.parametrize(
     ("resource", "spec", "call"),
     [
@@ -164,7 +156,6 @@ def test_a_subresource_write_spares_a_recreated_object(webapps, resource, spec, 
     assert op.calls()[0].error.status in (404, 409) and op.get(resource, "web") == before
 
 
-@pytest.mark.rule("7.22")
 def test_a_former_leader_sends_no_subresource_write(webapps):
     errors = []
 
@@ -189,7 +180,6 @@ def test_a_former_leader_sends_no_subresource_write(webapps):
     assert len(errors) == 2 and op.writes() == []
 
 
-@pytest.mark.rule("7.22")
 def test_a_typed_class_returns_its_scale_as_a_body(registry, event_injector):
     class Replicas(pydantic.BaseModel):
         replicas: int = 0
@@ -212,7 +202,6 @@ def test_a_typed_class_returns_its_scale_as_a_body(registry, event_injector):
     assert type(scales[0]) is opkit.Body and scales[0].spec == {"replicas": 2}
 
 
-@pytest.mark.rule("7.22", "7.23")
 def test_subresources_and_logs_work_with_replicas(registry, replicas):
     logs = []
 
@@ -230,7 +219,6 @@ def test_subresources_and_logs_work_with_replicas(registry, replicas):
     assert group.get("deployments", "web").spec["replicas"] == 0
 
 
-@pytest.mark.rule("7.22", "7.23", "7.24")
 @pytest.mark.parametrize(
     ("call", "error", "text"),
     [
@@ -260,7 +248,6 @@ def test_a_wrong_request_gets_a_clear_error(run, call, error, text):
     assert type(caught) is error and text in str(caught)
 
 
-@pytest.mark.rule("7.23")
 @pytest.mark.parametrize(
     ("options", "expected"),
     [
@@ -280,7 +267,6 @@ def test_logs_returns_the_selected_part(run, options, expected):
 
 
 @pytest.mark.full(keep=2)
-@pytest.mark.rule("7.24")
 @pytest.mark.parametrize("verb", ["create", "apply"])
 @pytest.mark.parametrize(
     "make",
@@ -302,7 +288,6 @@ def test_a_library_object_is_sent_and_left_unchanged(run, verb, make):
     assert op.exists("configmaps", "a") and repr(getattr(body, "obj", body)) == repr(getattr(make(), "obj", make()))
 
 
-@pytest.mark.rule("7.24")
 def test_a_nested_model_and_a_model_as_owner(run):
     def create(cluster):
         container = client.V1Container(name="a", image="b", image_pull_policy="Never")
@@ -316,7 +301,6 @@ def test_a_nested_model_and_a_model_as_owner(run):
     assert [(one["apiVersion"], one["kind"]) for one in pod.meta["ownerReferences"]] == [("apps/v1", "Deployment")]
 
 
-@pytest.mark.rule("7.24")
 def test_unset_fields_of_a_model_do_not_remove_anything_in_a_patch(run):
     status = client.V1PodStatus(start_time=datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC))
     _, pod = run(lambda cluster: cluster.patch_status("pods", "web", None, status))

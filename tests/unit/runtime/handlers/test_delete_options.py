@@ -23,7 +23,6 @@ def run(event_injector, registry):
     return start
 
 
-@pytest.mark.rule("7.21")
 @pytest.mark.parametrize("missing_ok", [False, True])
 def test_only_the_given_version_is_deleted(run, missing_ok):
     def reconcile(cluster):

@@ -125,7 +125,6 @@ def test_results_and_errors_of_a_thread_reach_the_handler(webapps):
     assert seen == [7] and isinstance(op.calls()[0].error, ValueError)
 
 
-@pytest.mark.rule("12.5")
 def test_a_hanging_poll_is_not_called_again(event_injector, registry):
     backend = Backend()
     opkit.reconcile(*WEBAPPS, registry=registry)(lambda: None)
@@ -140,7 +139,6 @@ def test_a_hanging_poll_is_not_called_again(event_injector, registry):
     assert backend.calls > 1 and backend.most == 1
 
 
-@pytest.mark.rule("22.5")
 def test_a_kopf_handler_is_not_called_again_while_its_thread_runs(event_injector, tmp_path):
     (tmp_path / "handlers.py").write_text(
         "import asyncio, time, kopf\n"

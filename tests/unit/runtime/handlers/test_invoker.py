@@ -81,7 +81,6 @@ def test_all_arguments_are_passed_by_name(webapps, is_async):
     assert given["resource"].plural == "webapps" and not given["stopping"]
 
 
-@pytest.mark.rule("1.14")
 def test_absent_and_null_fields_read_as_empty(webapps):
     given = []
 
@@ -123,7 +122,6 @@ def test_null_field_stays_null_in_the_body(webapps):
     assert seen == [(None, {}, None, {})]
 
 
-@pytest.mark.rule("7.1")
 def test_mutating_the_body_does_not_affect_the_cache(webapps):
     seen = []
 
@@ -380,7 +378,6 @@ def test_stopping_is_not_set_after_the_reconcile_has_ended(webapps, outcomes):
     assert [bool(stopping) for stopping in kept] == [False] and outcomes(op) == ["success"]
 
 
-@pytest.mark.rule("10.8")
 def test_stopping_wakes_all_waiting_threads():
     stopping, woken = Stopping(), []
     assert not stopping and not stopping.is_set() and not stopping.wait(0)
@@ -407,7 +404,6 @@ def test_waiting_after_the_stop_returns_immediately():
         assert stopping.wait(0) and stopping.wait()
 
 
-@pytest.mark.rule("10.8")
 def test_stopping_is_set_for_running_handlers_on_shutdown(webapps):
     seen = []
 

@@ -11,8 +11,6 @@ from tests.unit.runtime.conftest import WEBAPPS
 
 k8s = pytest.importorskip("kubernetes", minversion="37").client
 
-pytestmark = pytest.mark.rule("18.10")
-
 
 @pytest.fixture(autouse=True)
 def default_registry(registry):

@@ -122,7 +122,6 @@ def test_emoji_are_not_escaped_because_an_apply_is_yaml():
     assert json.loads(data) == ["\N{ROCKET}", "\x7f\x85é"]
 
 
-@pytest.mark.rule("7.19")
 def test_an_eviction_deletes_the_pod(run):
     op, error = run(lambda cluster: cluster.create(EVICTION), lambda op: op.add("pods", "web", spec=POD))
     assert error is None and not op.exists("pods", "web")
@@ -153,7 +152,6 @@ def test_an_eviction_falls_back_to_the_beta_version(run):
     assert error is None and not op.exists("pods", "web")
 
 
-@pytest.mark.rule("7.19")
 def test_the_eviction_of_the_handled_pod_spares_a_recreated_one(webapps):
     def reconcile(labels, cluster):
         if labels:

@@ -49,7 +49,6 @@ VALID = {
 }
 
 
-@pytest.mark.rule("18.6")
 @pytest.mark.parametrize(("model", "given"), [(Strict, VALID), (Outer, {"config": VALID}), (StrictField, VALID)])
 def test_a_strict_model_reads_an_object_as_json(webapps, model, given):
     seen = []
@@ -94,7 +93,6 @@ class Secrets(BaseModel):
 REVEALED = {"text": "a", "data": "b", "many": ["c", "d"], "named": {"key": "e"}, "number": 1}
 
 
-@pytest.mark.rule("18.6")
 def test_secret_defaults_reach_the_handler_and_are_written_unmasked(registry, event_injector):
     @opkit.resource("example.com", "v1", "webapps", registry=registry)
     class WebApp(opkit.Object):

@@ -10,8 +10,6 @@ from pydantic import BaseModel, Field
 
 import opkit
 
-pytestmark = pytest.mark.rule("18.9")
-
 
 class Member(BaseModel):
     role: str = "replica"

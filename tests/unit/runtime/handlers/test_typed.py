@@ -43,7 +43,6 @@ def typed(registry, event_injector):
     return make
 
 
-@pytest.mark.rule("18.2")
 def test_annotated_arguments_are_parsed_into_models(typed):
     seen = []
 
@@ -62,7 +61,6 @@ def test_annotated_arguments_are_parsed_into_models(typed):
     ]
 
 
-@pytest.mark.rule("18.2")
 def test_mutating_a_model_does_not_affect_the_cache(typed):
 
     def reconcile(spec: WebAppSpec):
@@ -78,7 +76,6 @@ def test_mutating_a_model_does_not_affect_the_cache(typed):
     assert [call.outcome for call in op.calls()] == ["success", "success"]
 
 
-@pytest.mark.rule("18.3")
 def test_invalid_object_is_skipped_and_reported_once_per_generation(typed):
     called = []
 
@@ -103,7 +100,6 @@ def test_invalid_object_is_skipped_and_reported_once_per_generation(typed):
     assert op.metric("opkit_objects_invalid", resource="webapps.example.com") == 0
 
 
-@pytest.mark.rule("18.3")
 def test_on_invalid_handler_is_called_for_an_invalid_object(typed):
     called = []
 
@@ -323,7 +319,6 @@ def test_mapper_gets_a_typed_object(registry, event_injector):
     assert seen == ["nginx"]
 
 
-@pytest.mark.rule("18.1")
 def test_crd_is_generated_from_the_resource_class(registry, event_injector):
 
     @opkit.reconcile(WebApp, registry=registry)

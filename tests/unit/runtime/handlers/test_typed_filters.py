@@ -7,8 +7,6 @@ import pytest
 
 import opkit
 
-pytestmark = pytest.mark.rule("2.20")
-
 WIDGETS = "widgets.v1.example.com"
 GADGETS = "gadgets.v1.example.com"
 

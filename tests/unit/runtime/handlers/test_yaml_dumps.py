@@ -11,8 +11,6 @@ import yaml
 import opkit
 from tests.unit.runtime.conftest import WEBAPPS
 
-pytestmark = pytest.mark.rule("7.1")
-
 DUMPERS = [getattr(yaml, name) for name in ("SafeDumper", "Dumper", "CSafeDumper", "CDumper") if hasattr(yaml, name)]
 
 

@@ -171,7 +171,7 @@ class FeatureScenario(Scenario):
         self.maybe(self.delete)
 
     def repair(self):
-        """Do what the errors ask of a user: resolve unknown outcomes (24.5) and restores (24.9), and free the names."""
+        """Do what the errors ask of a user: resolve unknown outcomes and restores, and free the names."""
         for widget in self.oracle.all("Widget"):
             self.name, external_record = (
                 name_of(widget),

@@ -34,7 +34,7 @@ SCENARIOS = {
 }
 
 
-@pytest.mark.rule("13.36", "13.38")
+@pytest.mark.rule("13.36")
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("scenario", SCENARIOS)
 @pytest.mark.full(keep=6)

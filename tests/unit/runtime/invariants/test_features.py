@@ -11,8 +11,8 @@ from tests.unit.runtime.invariants.feature_scenario import FeatureScenario, Feat
 SEEDS = seeds(60)
 
 
-@pytest.mark.rule("6.14", "6.16", "7.30", "13.23", "13.24", "13.25", "13.27", "13.29", "13.30")
-@pytest.mark.rule("24.2", "24.3", "24.4", "24.5", "24.6", "24.8")
+@pytest.mark.rule("7.30", "13.24", "13.25", "13.27", "13.29", "13.30")
+@pytest.mark.rule("24.2", "24.3", "24.4")
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.full(keep=2)
 def test_no_scenario_loses_or_leaks_a_resource(seed, caplog):
@@ -23,6 +23,5 @@ def test_no_scenario_loses_or_leaks_a_resource(seed, caplog):
             pytest.fail("\n".join([f"seed {seed} violates {violations[0]}", *world.oracle.trace]), pytrace=False)
 
 
-@pytest.mark.rule("6.14")
 def test_throttling_that_begins_while_a_finalizers_external_id_is_checked_delays_it(caplog):
     test_no_scenario_loses_or_leaks_a_resource(195, caplog)

@@ -273,7 +273,7 @@ class History:
         self.log("--- settled")
 
 
-@pytest.mark.rule("13.36", "13.37", "13.38", "13.39")
+@pytest.mark.rule("13.36", "13.37", "13.39")
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("mode", ["alone", "leader", "shards", "shared queue", "workers"])
 @pytest.mark.full(keep=5)

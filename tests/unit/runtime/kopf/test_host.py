@@ -28,7 +28,6 @@ def warnings(caplog):
     return [one.getMessage() for one in caplog.records if one.levelno >= logging.WARNING]
 
 
-@pytest.mark.rule("22.2")
 def test_startup_and_cleanup_handlers_run_once_inside_opkits_and_share_memo_and_settings(event_injector, write, notes):
     source = """
         @opkit.startup()
@@ -63,7 +62,6 @@ def test_startup_and_cleanup_handlers_run_once_inside_opkits_and_share_memo_and_
     ]
 
 
-@pytest.mark.rule("22.2")
 def test_a_failed_kopf_startup_handler_ends_the_operator(event_injector, write, notes):
     source = """
         @kopf.on.startup()
@@ -78,7 +76,6 @@ def test_a_failed_kopf_startup_handler_ends_the_operator(event_injector, write, 
     assert notes() == []
 
 
-@pytest.mark.rule("22.1")
 @pytest.mark.parametrize("decorator", ["kopf.on.startup", "opkit.startup"])
 def test_handlers_that_a_startup_handler_registers_are_hosted(event_injector, write, notes, decorator):
     source = f"""
@@ -98,7 +95,6 @@ def test_handlers_that_a_startup_handler_registers_are_hosted(event_injector, wr
     assert [one for one in notes() if len(one) == 1] == ["a", "b"]
 
 
-@pytest.mark.rule("22.1")
 def test_a_function_with_several_matching_decorators_is_called_once(event_injector, write, notes):
     source = """
         @kopf.on.resume(*THINGS)
@@ -116,7 +112,6 @@ def test_a_function_with_several_matching_decorators_is_called_once(event_inject
     assert notes()[before:] == ["update"]
 
 
-@pytest.mark.rule("22.4")
 def test_a_running_handler_finishes_at_shutdown_and_is_not_called_again(event_injector, write, notes):
     op = event_injector(write(CREATE))
     a = op.add("things", "a", spec={"seconds": 20})
@@ -127,7 +122,6 @@ def test_a_running_handler_finishes_at_shutdown_and_is_not_called_again(event_in
     assert notes() == ["begun", "created"] and op.get(a).status == {"created": "done"}
 
 
-@pytest.mark.rule("22.4")
 def test_a_handler_is_cancelled_after_the_grace_period_and_cleanup_still_runs(event_injector, write, notes, caplog):
     op = event_injector(write(CREATE, "@kopf.on.cleanup()\ndef cleanup(**_): note('cleanup')"))
     op.add("things", "a", spec={"seconds": 600})
@@ -137,7 +131,6 @@ def test_a_handler_is_cancelled_after_the_grace_period_and_cleanup_still_runs(ev
     assert "The grace period has ended; cancelling the kopf handler created on default/a." in warnings(caplog)
 
 
-@pytest.mark.rule("22.4")
 @pytest.mark.parametrize(
     ("source", "seconds"),
     [
@@ -239,7 +232,6 @@ def tick(name, names, **_):
 """
 
 
-@pytest.mark.rule("22.15")
 @pytest.mark.parametrize("setting", ["chunk_size = None", "chunk_size = 1", "initial_streaming = True"])
 def test_an_object_that_was_deleted_while_the_watch_was_down_is_forgotten(event_injector, write, notes, setting):
     op = event_injector(write(f"@kopf.on.startup()\ndef f(settings, **_): settings.watching.{setting}\n", WATCHERS))
@@ -258,7 +250,6 @@ def test_an_object_that_was_deleted_while_the_watch_was_down_is_forgotten(event_
 
 
 @pytest.mark.full
-@pytest.mark.rule("22.15")
 def test_daemons_stop_once_kopf_no_longer_watches_their_resource(event_injector, write, notes):
     op = event_injector(write(WATCHERS))
     a = op.add("things", "a")
@@ -280,7 +271,6 @@ def test_shutdown_waits_for_the_daemon_of_a_deleted_object(event_injector, write
     assert notes() == ["end"] and warnings(caplog) == []
 
 
-@pytest.mark.rule("22.5")
 def test_losing_leadership_cancels_handlers_daemons_and_their_tasks_but_not_those_of_startup(
     event_injector, write, notes
 ):
@@ -313,7 +303,6 @@ def test_losing_leadership_cancels_handlers_daemons_and_their_tasks_but_not_thos
     assert notes()[3:] == ["startup's task cancelled"]
 
 
-@pytest.mark.rule("22.5")
 def test_a_handler_that_outlives_the_leadership_cannot_write_or_overlap_the_next_call(
     event_injector, write, notes, caplog
 ):
@@ -344,7 +333,6 @@ def test_a_handler_that_outlives_the_leadership_cannot_write_or_overlap_the_next
     )
 
 
-@pytest.mark.rule("22.6")
 def test_indices_are_rebuilt_for_each_period_of_leadership(event_injector, write, notes):
     source = """
         @kopf.index(*THINGS)
@@ -369,7 +357,6 @@ def test_indices_are_rebuilt_for_each_period_of_leadership(event_injector, write
     assert notes()[-1] == "['a'] ['a']"
 
 
-@pytest.mark.rule("22.7")
 @pytest.mark.parametrize("status", [403, 500])
 @pytest.mark.full(keep=1)
 def test_kopf_is_restarted_after_api_errors_while_opkits_handlers_continue(
@@ -387,14 +374,12 @@ def test_kopf_is_restarted_after_api_errors_while_opkits_handlers_continue(
     assert any("kopf has stopped after an API error, and will be restarted" in one for one in warnings(caplog))
 
 
-@pytest.mark.rule("22.7")
 def test_any_other_failure_of_kopf_ends_the_operator(event_injector, write):
     op = event_injector(write("@kopf.on.validate(*THINGS)\ndef check(**_): ...\n", RECONCILE))
     with pytest.raises(opkit.StartupError, match=r"kopf has stopped: .*[Aa]dmission"):
         op.drain()
 
 
-@pytest.mark.rule("22.8")
 def test_a_shared_queue_is_rejected_unless_kopf_handlers_are_ignored(event_injector, write, notes):
     settings = opkit.Settings()
     settings.queue.strategy = opkit.shared_queue.memory()
@@ -408,13 +393,11 @@ def test_a_shared_queue_is_rejected_unless_kopf_handlers_are_ignored(event_injec
     assert notes() == ["reconcile None"]
 
 
-@pytest.mark.rule("22.8")
 def test_ignoring_the_only_handlers_is_an_error(event_injector, write):
     with pytest.raises(opkit.RegistrationError, match="no handlers"):
         event_injector(write(CREATE), opkit.Settings(ignore_kopf_handlers=True))
 
 
-@pytest.mark.rule("22.2")
 def test_only_the_kopf_settings_without_an_effect_are_named(event_injector, write, notes, caplog):
     source = """
         @kopf.on.startup()
@@ -434,7 +417,6 @@ def test_only_the_kopf_settings_without_an_effect_are_named(event_injector, writ
     ]
 
 
-@pytest.mark.rule("22.5")
 def test_a_leader_that_is_cut_off_stops_its_daemons_before_the_next_one_starts_them(replicas, write, notes):
     source = """
         @kopf.daemon(*THINGS)
@@ -458,7 +440,6 @@ def test_a_leader_that_is_cut_off_stops_its_daemons_before_the_next_one_starts_t
     assert notes().count("created") == 1
 
 
-@pytest.mark.rule("22.4")
 def test_cleanup_handlers_can_await_the_tasks_of_other_handlers(event_injector, write, notes):
     source = """
         done, tasks = asyncio.Event(), []
@@ -490,7 +471,6 @@ def test_cleanup_handlers_can_await_the_tasks_of_other_handlers(event_injector, 
     assert notes() == ["worked 1", "shutdown", "worked 3"]
 
 
-@pytest.mark.rule("22.5")
 def test_a_timer_without_an_interval_runs_again_after_a_change_of_leadership(event_injector, write, notes):
     op = event_injector(write("@kopf.timer(*THINGS, idle=10)\nasync def tick(**_): note('tick')", CREATE))
     op.add("things", "a")
@@ -501,7 +481,6 @@ def test_a_timer_without_an_interval_runs_again_after_a_change_of_leadership(eve
     assert notes().count("tick") == 2
 
 
-@pytest.mark.rule("22.5")
 def test_the_leader_exits_if_a_thread_keeps_kopf_from_starting_again(event_injector, write):
     op = event_injector(write("import time\n@kopf.daemon(*THINGS)\ndef deaf(**_): time.sleep(9999)"))
     op.add("things", "a")
@@ -512,7 +491,6 @@ def test_the_leader_exits_if_a_thread_keeps_kopf_from_starting_again(event_injec
         op.advance(120)
 
 
-@pytest.mark.rule("22.9")
 def test_a_kopf_probe_that_hangs_fails_the_liveness_check(event_injector, write):
     op = event_injector(write("@kopf.on.probe()\nasync def database(**_): await asyncio.sleep(100)", CREATE))
     op.drain()

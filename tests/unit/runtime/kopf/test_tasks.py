@@ -67,7 +67,6 @@ def rounds_in_a_minute(op, notes):
     return notes().count("round") - before
 
 
-@pytest.mark.rule("22.14")
 @pytest.mark.parametrize("disturb", [lose_the_lease, fail_a_watch])
 @pytest.mark.parametrize("name", [*ONCE, *AGAIN])
 @pytest.mark.full(keep=3)
@@ -82,7 +81,6 @@ def test_the_process_is_restarted_only_if_a_cancelled_task_does_not_return(event
     assert notes().count("imported") == (2 if name in ONCE else 1)
 
 
-@pytest.mark.rule("22.14")
 def test_a_standby_neither_exits_nor_runs_the_task(event_injector, write, notes):
     op = event_injector(write(FOLLOW, ONCE["reference"]))
     op.add("things", "a")
@@ -92,7 +90,6 @@ def test_a_standby_neither_exits_nor_runs_the_task(event_injector, write, notes)
     assert rounds_in_a_minute(op, notes) == 5
 
 
-@pytest.mark.rule("22.14")
 def test_a_replica_that_exits_for_its_tasks_is_restarted(replicas, write):
     settings = opkit.Settings(name="shop")
     settings.leader_election.mode = opkit.LeaderElectionMode.SINGLE

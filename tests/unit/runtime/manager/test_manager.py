@@ -16,7 +16,6 @@ def with_grace(seconds):
     return settings
 
 
-@pytest.mark.rule("10.2", "10.7")
 def test_startup_handlers_run_first_and_shutdown_handlers_last(webapps, registry):
     order = []
     for name in ("first", "second"):
@@ -40,7 +39,6 @@ def test_startup_handlers_run_first_and_shutdown_handlers_last(webapps, registry
     assert order == ["start first", "start second", "run", "stop"]
 
 
-@pytest.mark.rule("10.2")
 def test_settings_are_frozen_after_the_startup_handlers(webapps, registry):
     seen = []
 
@@ -58,7 +56,6 @@ def test_settings_are_frozen_after_the_startup_handlers(webapps, registry):
     assert seen == [50.0] and isinstance(op.calls()[0].error, AttributeError)
 
 
-@pytest.mark.rule("10.2")
 def test_temporary_error_in_a_startup_handler_is_retried_after_its_delay(webapps, registry):
     tries = []
 
@@ -91,7 +88,6 @@ def test_failing_shutdown_handler_does_not_block_the_others(webapps, registry, c
     assert order == ["works"] and "breaks" in caplog.text
 
 
-@pytest.mark.rule("10.5")
 @pytest.mark.parametrize("takes, outcome", [(3, "success"), (30, "cancelled")])
 def test_running_handlers_are_cancelled_after_the_grace_period(webapps, caplog, takes, outcome):
 
@@ -106,7 +102,6 @@ def test_running_handlers_are_cancelled_after_the_grace_period(webapps, caplog, 
     assert ("default/shop did not end within 10 s" in caplog.text) is (outcome == "cancelled")
 
 
-@pytest.mark.rule("10.5")
 def test_no_reconcile_starts_during_shutdown(webapps):
 
     async def slow(requeue):
@@ -190,7 +185,6 @@ def test_rejected_event_does_not_fail_the_reconcile(webapps, outcomes):
 # Loops.
 
 
-@pytest.mark.rule("7.12")
 @pytest.mark.parametrize("before, after", [(0.5, 0), (2, 1), (0, -0.5)], ids=["at the end", "amid a long run", "later"])
 @pytest.mark.full(keep=1)
 def test_self_triggering_handler_is_logged_once_with_the_fields(webapps, caplog, before, after):
@@ -215,7 +209,6 @@ def test_self_triggering_handler_is_logged_once_with_the_fields(webapps, caplog,
     assert "changing: metadata.annotations.stamp." in warning
 
 
-@pytest.mark.rule("7.12")
 def test_external_changes_are_not_reported_as_a_loop(webapps, caplog):
     op = webapps(strategy=ReconcileStrategy.BY_RESOURCE_VERSION)
     web = op.add("webapps", "shop")
@@ -230,7 +223,6 @@ def test_external_changes_are_not_reported_as_a_loop(webapps, caplog):
 # Decisions.
 
 
-@pytest.mark.rule("15.1")
 def test_the_last_fifty_decisions_are_kept(webapps):
     op = webapps()
     web = op.add("webapps", "shop", spec={"n": 0})
@@ -243,7 +235,6 @@ def test_the_last_fifty_decisions_are_kept(webapps):
     assert decisions[-1]["what"] == "next"
 
 
-@pytest.mark.rule("15.3")
 def test_deleted_object_can_be_explained_by_name(webapps):
 
     async def gone():
@@ -259,7 +250,6 @@ def test_deleted_object_can_be_explained_by_name(webapps):
     assert any(one["what"] == "event" and one["type"] == "DELETED" for one in decisions)
 
 
-@pytest.mark.rule("10.4")
 def test_credentials_that_expire_after_startup_do_not_stop_the_operator(event_injector, registry, monkeypatch):
     original, asked = SimulatedCluster.topology, []
 
@@ -337,7 +327,6 @@ def test_operator_is_not_ready_before_discovery(registry):
     assert asyncio.run(main()) == (False, False)
 
 
-@pytest.mark.rule("11.1")
 def test_leadership_can_change_during_startup_handlers(webapps, registry):
 
     @opkit.startup(registry=registry)

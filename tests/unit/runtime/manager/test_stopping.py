@@ -55,7 +55,6 @@ class Run:
         return self.ended - seconds
 
 
-@pytest.mark.rule("10.6")
 def test_hanging_startup_handler_is_cancelled_after_the_grace_period(loop, registry, caplog):
     called = []
 
@@ -124,7 +123,6 @@ def test_handler_that_ignores_cancellation_does_not_block_shutdown(loop, registr
     assert Run(loop, registry).stop_at(2) < 10
 
 
-@pytest.mark.rule("10.6")
 def test_hanging_login_is_cancelled(loop, registry):
 
     @contextlib.asynccontextmanager
@@ -136,7 +134,6 @@ def test_hanging_login_is_cancelled(loop, registry):
     assert run.stop_at(2) == pytest.approx(5) and run.task.exception() is None
 
 
-@pytest.mark.rule("10.6")
 def test_hanging_shutdown_handler_is_cancelled(loop, registry):
 
     @opkit.shutdown(registry=registry)
@@ -147,7 +144,6 @@ def test_hanging_shutdown_handler_is_cancelled(loop, registry):
     assert Run(loop, registry, grace=0).stop_at(loop.time() + 2) == pytest.approx(3)
 
 
-@pytest.mark.rule("10.6")
 def test_shutdown_handlers_run_even_if_the_grace_period_is_used_up(event_injector):
     steps = []
     registry = opkit.Registry()
@@ -171,7 +167,6 @@ def test_shutdown_handlers_run_even_if_the_grace_period_is_used_up(event_injecto
     assert steps == ["closed"] and op.now - began < 2 + 3 + 3
 
 
-@pytest.mark.rule("10.6")
 def test_repeated_stop_request_does_not_extend_the_grace_period(loop):
 
     async def main():
@@ -331,7 +326,6 @@ def polled(event_injector, registry):
     return make
 
 
-@pytest.mark.rule("10.5")
 def test_no_reconcile_starts_while_a_poll_cleans_up(polled, registry):
     started = []
 
@@ -346,7 +340,6 @@ def test_no_reconcile_starts_while_a_poll_cleans_up(polled, registry):
     assert before > 1 and len(started) == before
 
 
-@pytest.mark.rule("10.6")
 @pytest.mark.parametrize("cleanup, refuses, ends", [(8, False, 8), (30, False, 10), (60, True, 13)])
 def test_poll_cleanup_is_limited_to_the_grace_period(polled, registry, caplog, cleanup, refuses, ends):
     stopped = []
@@ -373,7 +366,6 @@ def test_shutdown_waits_for_the_poll_of_a_deleted_crd(polled):
 # Reconciles, many of which can start in one event loop iteration.
 
 
-@pytest.mark.rule("10.5")
 @pytest.mark.parametrize("limit", [4, 100])
 def test_no_reconcile_starts_after_stop_is_called(event_injector, limit):
     registry, begun = opkit.Registry(), []
@@ -393,7 +385,6 @@ def test_no_reconcile_starts_after_stop_is_called(event_injector, limit):
     assert len(begun) == 1
 
 
-@pytest.mark.rule("10.7")
 def test_hanging_api_server_does_not_delay_shutdown_handlers(webs):
     """The kubelet kills the Pod shortly after the grace period."""
     op, stopped = webs

@@ -127,7 +127,6 @@ def test_no_task_writes_after_its_successor_under_random_faults(replicas, regist
     assert len(notes) - count in (9, 10, 11)  # exactly one task is running
 
 
-@pytest.mark.rule("12.8")
 def test_a_task_that_goes_on_can_not_write_and_is_not_started_twice(replicas, registry):
     log = []
 

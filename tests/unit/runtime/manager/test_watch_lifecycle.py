@@ -125,7 +125,6 @@ def test_removed_resource_counts_as_deleted_and_is_watched_again_on_return(event
     assert op.metric("opkit_stream_lists_total", resource="gadgets.example.com") == 1
 
 
-@pytest.mark.rule("14.1")
 def test_version_change_replaces_the_watch_without_deleting_objects(event_injector):
     registry, versions = opkit.Registry(), []
 
@@ -254,7 +253,6 @@ def test_polls_run_only_while_their_resource_is_served(event_injector, registry,
 # Lookups.
 
 
-@pytest.mark.rule("12.7")
 def test_trigger_finds_the_controller_of_a_resource_that_is_also_a_secondary(event_injector):
     registry = opkit.Registry()
 
@@ -281,7 +279,6 @@ def messages(caplog):
     return [record.getMessage() for record in caplog.records if record.name == "opkit.watches"]
 
 
-@pytest.mark.rule("10.4")
 def test_401_in_the_first_discovery_stops_the_operator(replicas, registry):
     group = replicas(registry, n=1)
     group.fail("discover").once(status=401, message="who are you")
@@ -289,7 +286,6 @@ def test_401_in_the_first_discovery_stops_the_operator(replicas, registry):
         group.advance(60)
 
 
-@pytest.mark.rule("10.4")
 @pytest.mark.parametrize("status", [403, 503])
 def test_other_discovery_failures_at_startup_are_retried_and_logged_once(replicas, registry, caplog, status):
     caplog.set_level(logging.INFO, "opkit.watches")
@@ -302,7 +298,6 @@ def test_other_discovery_failures_at_startup_are_retried_and_logged_once(replica
     assert names(group, "reconcile") == ["a"]
 
 
-@pytest.mark.rule("10.4")
 def test_each_discovery_outage_is_logged_once(replicas, registry, caplog):
     caplog.set_level(logging.INFO, "opkit.watches")
     group = replicas(registry, n=1)
@@ -314,7 +309,6 @@ def test_each_discovery_outage_is_logged_once(replicas, registry, caplog):
     assert levels == ["WARNING", "INFO", "WARNING", "INFO"]
 
 
-@pytest.mark.rule("10.4")
 def test_401_in_a_later_discovery_is_retried(replicas, registry, caplog):
     group = replicas(registry, n=1)
     group.advance(60)

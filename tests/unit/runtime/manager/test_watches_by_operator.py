@@ -88,7 +88,6 @@ def test_credentials_that_never_worked_stop_the_operator(op, discovery):
     assert not discovery
 
 
-@pytest.mark.rule("10.4")
 def test_discovery_is_retried_with_backoff(op, discovery):
     discovery += [(False, DOWN)] * 100
     op.advance(100)

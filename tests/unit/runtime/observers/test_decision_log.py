@@ -31,7 +31,6 @@ def test_most_recent_decisions_are_kept(decision_log):
     assert [one["due_in"] for one in decision_log.explain("u")] == list(range(500 - KEPT, 500))
 
 
-@pytest.mark.rule("15.1")
 def test_external_changes_are_kept_longer_than_retries(decision_log):
     """Retries of a failing object would otherwise evict them within minutes."""
     come(decision_log, "u")
@@ -45,7 +44,6 @@ def test_external_changes_are_kept_longer_than_retries(decision_log):
     assert [one["due_in"] for one in found[5:]] == list(range(500 - KEPT + 5, 500)) and len(found) == KEPT
 
 
-@pytest.mark.rule("15.1")
 def test_ignored_change_records_field_names_but_no_values(decision_log):
     old = {"kind": "Web", "metadata": {"name": "a", "labels": {"x": "1"}, "resourceVersion": "1"}, "status": {"n": 1}}
     new = {**old, "metadata": {**old["metadata"], "labels": {"x": "2"}, "resourceVersion": "2"}, "status": {"n": 2}}
@@ -77,7 +75,6 @@ def test_entries_are_bounded_with_only_requests_or_only_runs(decision_log, recor
     assert len(decision_log._decisions["u"]) <= KEPT + 10
 
 
-@pytest.mark.rule("15.2")
 def test_decisions_are_json_serializable(decision_log):
     come(decision_log, "u")
     triggers = frozenset({opkit.Trigger.RESYNC, opkit.Trigger.ADDED})
@@ -113,7 +110,6 @@ def test_closing_an_unknown_uid_keeps_the_entries_for_its_name(decision_log):
     assert len(decision_log.explain_gone("default/a")) == 1
 
 
-@pytest.mark.rule("15.3")
 def test_recently_deleted_objects_can_be_explained_by_name(decision_log):
     for number in range(300):
         come(decision_log, f"u{number}")

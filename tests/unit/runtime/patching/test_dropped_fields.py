@@ -7,8 +7,6 @@ import opkit
 from tests.support.internals import SimulatedCluster
 from tests.unit.sharedqueue.group import Group
 
-pytestmark = pytest.mark.rule("7.40")
-
 SHOPS = "shops.v1.example.com"
 CRD = ("customresourcedefinitions", "shops.example.com")
 ANY = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}

@@ -136,7 +136,6 @@ async def patch_as_json(name, cluster):
     await cluster.patch("webapps", name, None, [{"op": "remove", "path": "/metadata/finalizers"}], "json")
 
 
-@pytest.mark.rule("8.19")
 @pytest.mark.parametrize("reconcile", [assign_nothing, remove_the_list, patch_at_once, patch_as_json])
 def test_a_patch_that_removes_our_finalizer_gets_one_warning(webapps, caplog, reconcile):
     async def cleanup():
@@ -158,7 +157,6 @@ async def detach(cluster):
     await cluster.detach_finalizer(FINALIZER)
 
 
-@pytest.mark.rule("8.19")
 @pytest.mark.parametrize("reconcile", [retire_another, detach])
 def test_other_changes_of_the_finalizers_get_no_warning(webapps, caplog, reconcile):
     async def cleanup(patch):
@@ -172,7 +170,6 @@ def test_other_changes_of_the_finalizers_get_no_warning(webapps, caplog, reconci
     assert removals(caplog) == []
 
 
-@pytest.mark.rule("8.19")
 def test_a_finalizer_that_a_handler_removes_on_purpose_deletes_nothing(webapps):
     buckets = {"kept", "dropped"}
 

@@ -330,7 +330,6 @@ def test_a_kept_patch_is_sent_after_the_last_finalizer_of_ours(webapps):
     assert len(op.calls("detach")) == 1
 
 
-@pytest.mark.rule("9.2")
 def test_a_delete_handler_keeps_the_edit_with_which_an_object_left_its_selector(webapps):
     async def leave(spec, patch):
         patch.spec["parents"] = [parent for parent in spec["parents"] if parent != "ours"]

@@ -180,7 +180,6 @@ def test_an_owner_does_not_wait_for_a_grandchild(event_injector, registry):
     assert cleaned == ["b", "child", "grandchild"]
 
 
-@pytest.mark.rule("8.11")
 def test_finalizing_on_a_selector_exit_waits_too(event_injector, registry):
     cleaned = declare(registry, label_selector="team")
     settings = opkit.Settings()

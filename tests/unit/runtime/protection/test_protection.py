@@ -46,7 +46,7 @@ def protected(op):
 
 
 @pytest.mark.full(keep=2)
-@pytest.mark.rule("13.23", "13.24", "13.25")
+@pytest.mark.rule("13.24", "13.25")
 def test_a_chain_wakes_and_is_protected_until_the_last_referrer_is_gone(start, registry):
     declare(registry)
     op = start(registry)
@@ -189,7 +189,6 @@ def test_without_protect_a_leftover_finalizer_does_not_block_a_deletion(event_in
     assert protected(op) == {"c": [finalizer]}
 
 
-@pytest.mark.rule("13.23")
 def test_a_list_of_direct_secondaries_has_no_chained_objects(event_injector, registry):
     opkit.references(*CONFIGS, of=APPS, registry=registry)(lambda: "c")
     opkit.references("secrets", of=APPS, registry=registry)(lambda: "t")
@@ -207,7 +206,6 @@ def test_a_list_of_direct_secondaries_has_no_chained_objects(event_injector, reg
     assert op.get(app).status == {"listed": ["t"], "found": "s"}
 
 
-@pytest.mark.rule("13.23")
 def test_the_end_of_a_chain_is_unknown_until_its_middle_is_listed(event_injector, registry):
     opkit.references(*CONFIGS, of=APPS, registry=registry)(lambda: "c")
     opkit.references("secrets", of=CONFIGS, registry=registry)(lambda spec: spec["secret"])

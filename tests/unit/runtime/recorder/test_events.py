@@ -22,7 +22,6 @@ def make_event(reason="A", message="text", type="Normal", action="Act", uid="u1"
 # Limits.
 
 
-@pytest.mark.rule("17.4")
 @pytest.mark.parametrize(
     "wrong, text",
     [
@@ -40,14 +39,12 @@ def test_invalid_event_is_rejected(wrong, text):
     assert "\n" not in str(raised.value)
 
 
-@pytest.mark.rule("17.4")
 @pytest.mark.parametrize(("given", "sent"), [("Scaled up", "Scaled up"), ("ä" * 65, "ä" * 64), (404, "404")])
 def test_reason_and_action_may_have_spaces_and_are_truncated(given, sent):
     made = make_event(reason=given, action=given)
     assert made.reason == made.action == sent
 
 
-@pytest.mark.rule("17.4")
 def test_long_message_is_truncated_at_a_character_boundary():
     assert make_event(message="x" + "€" * 1000).message == "x" + "€" * 341
     assert make_event(message="\ud800").message == "?"
@@ -62,7 +59,6 @@ def test_any_controller_name_becomes_a_valid_action(name, word):
 # Series.
 
 
-@pytest.mark.rule("17.1")
 @pytest.mark.parametrize(
     "other",
     [
@@ -103,7 +99,6 @@ def test_event_name_is_valid_for_any_object_name(name):
     assert event_name.startswith(name[:1].lower().strip(":"))
 
 
-@pytest.mark.rule("17.2")
 def test_similar_events_are_combined_after_ten_messages():
     book = SeriesIndex()
     series = [book.enter(make_event(message=str(number)), number, NOON) for number in range(13)]
@@ -113,7 +108,6 @@ def test_similar_events_are_combined_after_ten_messages():
     assert not book.enter(make_event(message="again"), 605, NOON).is_combined, "the first are long ago"
 
 
-@pytest.mark.rule("17.2")
 def test_new_series_are_rate_limited_per_object():
     """The limit is a burst of 25, then one every five minutes."""
     book = SeriesIndex()
@@ -136,7 +130,6 @@ def series():
     return lambda uid, reason="A": book.enter(make_event(uid=uid, reason=reason), 0, NOON)
 
 
-@pytest.mark.rule("17.3")
 def test_delayed_event_blocks_only_its_own_object(series):
     backlog = SeriesQueue()
     first, second, other = series("u1"), series("u1", "B"), series("u2")
@@ -164,7 +157,6 @@ def test_count_updates_wait_until_due_unless_hurried(series):
     assert backlog.take(49) is one
 
 
-@pytest.mark.rule("17.3")
 def test_full_queue_drops_the_oldest_event_of_the_noisiest_object(series, monkeypatch):
     monkeypatch.setattr(recorder, "_WAITING", 3)
     backlog = SeriesQueue()

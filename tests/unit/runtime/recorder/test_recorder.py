@@ -122,7 +122,6 @@ def test_queued_events_are_dropped_on_leadership_loss(desk):
     assert [reason for _, reason in one.server.requests] == ["A", "D"]
 
 
-@pytest.mark.rule("17.1")
 def test_identical_events_cause_one_request_a_minute(desk):
     one = desk()
     one.post("A")
@@ -143,7 +142,6 @@ def test_identical_events_cause_one_request_a_minute(desk):
 
 
 @pytest.mark.full
-@pytest.mark.rule("17.1")
 def test_thousands_of_identical_events_cause_two_requests(desk):
     one = desk()
     one.post(*["A"] * 10_000)
@@ -192,7 +190,6 @@ def test_expired_event_is_recreated_with_its_count(desk):
     assert one.server.counts() == {"A": 3}
 
 
-@pytest.mark.rule("17.3")
 @pytest.mark.parametrize("status", [0, 429, 500, 503])
 def test_events_are_retried_in_order_after_an_outage(desk, status):
     one = desk(Server(refuses="ABC", error=ApiError.of(status)))
@@ -207,7 +204,6 @@ def test_events_are_retried_in_order_after_an_outage(desk, status):
     assert sorted(made) == [*"ABC"] and made.index("A") < made.index("B")
 
 
-@pytest.mark.rule("17.3")
 def test_event_is_given_up_after_twelve_retries(desk):
     one = desk(Server(refuses="A", error=ApiError.of(503)))
     one.post("A")
@@ -218,7 +214,6 @@ def test_event_is_given_up_after_twelve_retries(desk):
     assert one.server.counts() == {"A": 1}
 
 
-@pytest.mark.rule("17.3")
 def test_missing_permission_is_logged_once(desk, caplog):
     one = desk(Server(refuses="AB"))
     one.post("A", "B")
@@ -271,7 +266,6 @@ def test_event_for_a_cluster_scoped_object_goes_to_the_default_namespace(desk):
     assert event["involvedObject"] == {"kind": "Web", "name": "a"}
 
 
-@pytest.mark.rule("10.7")
 @pytest.mark.parametrize("takes, over, posted", [(0.25, 1.0, "ABCD"), (0.75, 2.0, "AB")], ids=["in-time", "too-slow"])
 def test_flush_gives_up_at_its_deadline(desk, takes, over, posted):
     one = desk(Server(takes))

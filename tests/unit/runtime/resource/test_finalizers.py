@@ -22,7 +22,6 @@ def finalizers_of(op, web):
     return op.get(web)["metadata"].get("finalizers", [])
 
 
-@pytest.mark.rule("8.2")
 def test_finalizer_is_attached_before_the_reconcile_handler_runs(webapps):
     seen = []
 
@@ -35,7 +34,6 @@ def test_finalizer_is_attached_before_the_reconcile_handler_runs(webapps):
     assert seen == [([OURS], op.get(web)["metadata"]["resourceVersion"])]
 
 
-@pytest.mark.rule("8.3")
 def test_missing_finalizers_are_appended_in_one_guarded_json_patch(webapps):
 
     async def second():
@@ -50,7 +48,6 @@ def test_missing_finalizers_are_appended_in_one_guarded_json_patch(webapps):
     assert finalizers_of(op, web) == ["other.io/keep", OURS, "example.com/second"]
 
 
-@pytest.mark.rule("8.3")
 def test_present_finalizer_causes_no_write(webapps):
     op = webapps(finalizers=[cleanup])
     op.add("webapps", "shop", finalizers=[OURS])
@@ -72,7 +69,6 @@ def test_delete_handler_alone_adds_no_finalizer(webapps):
     assert finalizers_of(op, web) == [] and not op.writes()
 
 
-@pytest.mark.rule("8.2")
 def test_conditional_finalizer_is_attached_only_to_matching_objects(webapps, registry):
     opkit.finalizer(
         "example.com",
@@ -88,7 +84,6 @@ def test_conditional_finalizer_is_attached_only_to_matching_objects(webapps, reg
     assert (finalizers_of(op, yes), finalizers_of(op, no)) == (["example.com/dns"], [])
 
 
-@pytest.mark.rule("8.3")
 @pytest.mark.parametrize("status", [409, 422])
 def test_attach_is_retried_on_the_fresh_object_after_a_conflict(webapps, status):
     op = webapps(finalizers=[cleanup])
@@ -100,7 +95,6 @@ def test_attach_is_retried_on_the_fresh_object_after_a_conflict(webapps, status)
     assert len(op.calls("nothing")) == 1
 
 
-@pytest.mark.rule("8.3")
 def test_attach_preserves_a_concurrently_added_finalizer(webapps):
     op = webapps(finalizers=[cleanup])
     op.fail("patch", "webapps").delay(5)
@@ -137,7 +131,6 @@ def test_deletion_after_an_attach_conflict_is_not_a_failure(webapps, caplog):
     assert not [record for record in caplog.records if record.levelname in ("WARNING", "ERROR")]
 
 
-@pytest.mark.rule("8.8")
 @pytest.mark.parametrize("refused", ["attaching", "removal"])
 def test_conflict_followed_by_a_path_404_is_retried(webapps, refused):
     op = webapps(finalizers=[cleanup], settings=STEADY)
@@ -198,7 +191,6 @@ def test_late_removal_does_not_affect_a_recreated_object(webapps):
     assert op.now >= 5 and op.get(again)["metadata"]["resourceVersion"] == before
 
 
-@pytest.mark.rule("8.3")
 def test_finalizer_is_never_attached_to_a_terminating_object(webapps):
     op = webapps(finalizers=[cleanup])
     web = op.add("webapps", "shop", finalizers=["other.io/keep"])
@@ -213,7 +205,6 @@ def test_finalizer_is_never_attached_to_a_terminating_object(webapps):
     assert len(op.calls("cleanup")) == 1
 
 
-@pytest.mark.rule("8.3")
 def test_deletion_timestamp_set_during_attach_skips_both_handlers(webapps):
     op = webapps(finalizers=[cleanup])
     op.fail("patch", "webapps").delay(5)
@@ -225,7 +216,6 @@ def test_deletion_timestamp_set_during_attach_skips_both_handlers(webapps):
     assert not op.calls("nothing") and not op.calls("cleanup")
 
 
-@pytest.mark.rule("8.4")
 def test_reconcile_handler_is_not_called_for_a_terminating_object(webapps):
     op = webapps(finalizers=[cleanup])
     web = op.add("webapps", "shop", finalizers=[OURS])
@@ -252,7 +242,6 @@ def recording(order, *names, fail=()):
     return [make(name) for name in names]
 
 
-@pytest.mark.rule("8.5")
 def test_finalizers_run_in_declared_order(webapps):
     order = []
     op = webapps(finalizers=recording(order, "one", "two", "three"))
@@ -290,7 +279,6 @@ def test_failed_finalizer_blocks_deletion_without_repeating_earlier_ones(webapps
     assert order == ["one", "two", "two", "two"] and not op.exists(web)
 
 
-@pytest.mark.rule("8.7")
 @pytest.mark.parametrize("error", [RuntimeError("x"), opkit.PermanentError("x")], ids=["error", "permanent"])
 def test_failing_finalizer_is_retried_forever(webapps, error):
 
@@ -305,7 +293,6 @@ def test_failing_finalizer_is_retried_forever(webapps, error):
     assert len(op.calls("stubborn")) > 15 and op.exists(web)
 
 
-@pytest.mark.rule("8.7")
 def test_failure_with_a_delay_keeps_the_finalizer_and_retries(webapps):
     answers = [opkit.failure("in use", requeue_after=30), None]
 
@@ -339,7 +326,6 @@ def test_spec_change_during_deletion_retries_the_finalizer_immediately(webapps):
     assert seen == [None, True] and not op.exists(web)
 
 
-@pytest.mark.rule("8.5")
 def test_events_during_a_slow_finalizer_do_not_run_it_again(webapps):
     running = []
 
@@ -360,7 +346,6 @@ def test_events_during_a_slow_finalizer_do_not_run_it_again(webapps):
     assert len(op.calls("slow")) == 1 and not op.exists(web)
 
 
-@pytest.mark.rule("8.8")
 @pytest.mark.parametrize("status", [409, 422])
 def test_conflict_during_removal_retries_only_the_removal(webapps, status):
     op = webapps(finalizers=[cleanup])
@@ -372,7 +357,6 @@ def test_conflict_during_removal_retries_only_the_removal(webapps, status):
     assert len(op.calls("cleanup")) == 1 and not op.exists(web)
 
 
-@pytest.mark.rule("8.8")
 def test_server_error_during_removal_retries_only_the_removal(webapps):
     op = webapps(finalizers=[cleanup], settings=STEADY)
     web = op.add("webapps", "shop", finalizers=["other.io/keep"])
@@ -427,7 +411,6 @@ def test_concurrent_finalizer_removal_does_not_remove_the_wrong_entry(webapps, l
     assert len(op.calls("cleanup")) == 1
 
 
-@pytest.mark.rule("8.8")
 def test_object_gone_at_removal_counts_as_success(webapps):
     op = webapps(finalizers=[cleanup])
     web = op.add("webapps", "shop")
@@ -455,7 +438,6 @@ def test_remaining_finalizers_are_skipped_once_the_object_is_gone(webapps):
     assert order == ["one"] and not op.exists(web)
 
 
-@pytest.mark.rule("8.8")
 @pytest.mark.parametrize("when", ["before", "after"])
 def test_finalizer_reruns_after_a_crash_only_if_it_was_not_removed(webapps, when):
     op = webapps(finalizers=[cleanup])
@@ -471,7 +453,6 @@ def test_finalizer_reruns_after_a_crash_only_if_it_was_not_removed(webapps, when
     assert len(op.calls("cleanup")) == (2 if when == "before" else 1)
 
 
-@pytest.mark.rule("8.8", "10.7")
 def test_shutdown_waits_for_a_removal_in_flight(webapps):
     op = webapps(finalizers=[cleanup], settings=Settings(retry=Retry(jitter=0)))
     op._settings.shutdown.grace = 1
@@ -484,7 +465,6 @@ def test_shutdown_waits_for_a_removal_in_flight(webapps):
     assert not op.exists(web)
 
 
-@pytest.mark.rule("9.2")
 def test_delete_handler_runs_after_the_last_finalizer(webapps):
 
     async def gone():
@@ -539,7 +519,6 @@ def manual(**options):
     return made
 
 
-@pytest.mark.rule("8.13")
 def test_handler_attaches_the_finalizer_when_auto_attach_is_off(webapps):
 
     async def reconcile(cluster, spec):
@@ -582,7 +561,6 @@ def test_manual_attach_preserves_a_concurrently_added_finalizer(webapps):
     assert sorted(finalizers_of(op, web)) == [OURS, "other.io/new"]
 
 
-@pytest.mark.rule("8.13")
 def test_success_keeps_the_finalizer_when_auto_detach_is_off(webapps):
     op = webapps(finalizers=[cleanup], settings=manual(auto_detach=False))
     web = op.add("webapps", "shop")
@@ -669,7 +647,6 @@ def test_sync_function_works_as_a_finalizer(webapps):
 # Races with leaving the selector and with deletion.
 
 
-@pytest.mark.rule("8.2")
 @pytest.mark.parametrize("strategy", ["per-controller", "shared"])
 @pytest.mark.parametrize("comes_back", [False, True])
 def test_finalizer_is_not_attached_if_the_object_leaves_the_selector_meanwhile(
@@ -708,7 +685,6 @@ def test_finalizer_is_not_attached_if_the_object_leaves_the_selector_meanwhile(
     assert not op.exists(web)
 
 
-@pytest.mark.rule("6.5")
 def test_deletion_during_backoff_runs_the_finalizer_immediately(event_injector, registry):
     cleaned = []
 
@@ -732,7 +708,6 @@ def test_deletion_during_backoff_runs_the_finalizer_immediately(event_injector, 
     assert not op.exists(config) and cleaned == [10]
 
 
-@pytest.mark.rule("8.7")
 def test_updates_do_not_reset_the_backoff_of_a_failing_finalizer(event_injector, registry):
     """Only the start of the deletion resets it; later changes cause one early run per delay."""
 
@@ -756,7 +731,6 @@ def test_updates_do_not_reset_the_backoff_of_a_failing_finalizer(event_injector,
     assert len(op.calls("clean")) == 2
 
 
-@pytest.mark.rule("8.13")
 def test_manual_attach_skips_an_unselected_object(event_injector, registry):
     """No controller would ever remove the finalizer."""
 
@@ -797,7 +771,6 @@ def test_completed_cleanup_applies_only_to_that_deletion():
     assert not cleanups.is_done(going, OURS)
 
 
-@pytest.mark.rule("8.13")
 def test_manual_attach_skips_a_terminating_object(webapps, outcomes):
 
     async def reconcile(cluster):

@@ -117,7 +117,6 @@ def test_memo_is_kept_for_a_pending_delete_handler(operator, registry, connectio
     assert seen == [["connection"]] and not connections
 
 
-@pytest.mark.rule("14.4")
 def test_full_name_and_short_name_resolve_to_the_same_kind(event_injector):
     registry = opkit.Registry()
 

@@ -213,7 +213,6 @@ def test_configured_name_replaces_the_default_name(registry, webapps, warnings):
     assert warning.endswith("run: opkit adopt-from-kopf webapps.example.com -A --finalizer example.com/old --yes")
 
 
-@pytest.mark.rule("8.17")
 def test_waiting_deletions_are_reported_together_and_once(webapps, warnings):
     op = webapps()
     for name in ("a", "b", "c"):
@@ -240,7 +239,6 @@ def test_deletion_that_another_operator_releases_is_not_reported(webapps, warnin
     assert not warnings()
 
 
-@pytest.mark.rule("8.17")
 def test_deletion_is_reported_only_after_its_cleanup(webapps, warnings):
     async def slow(attempt):
         return opkit.failure("not yet", requeue_after=30) if attempt == 1 else None
@@ -263,7 +261,6 @@ def test_remedy_skips_the_cleanup_of_only_the_object_that_has_none(registry, web
     assert warning.endswith("run: opkit adopt-from-kopf webapps.example.com shop -n default --yes --skip-cleanup")
 
 
-@pytest.mark.rule("8.17")
 def test_deletion_is_reported_by_the_next_leader(webapps, warnings):
     op = webapps()
     deleted_while_down(op)
@@ -275,7 +272,6 @@ def test_deletion_is_reported_by_the_next_leader(webapps, warnings):
     assert len(warnings()) == 1
 
 
-@pytest.mark.rule("8.17")
 def test_live_objects_get_one_early_notice(webapps, warnings):
     op = webapps(finalizers=[cleanup])
     for name in ("a", "b"):

@@ -6,8 +6,6 @@ import pytest
 
 import opkit
 
-pytestmark = pytest.mark.rule("6.4")
-
 EDITS = {
     "data": ("configmaps", lambda value: {"data": {"port": value}}),
     "label": ("nodes", lambda value: {"metadata": {"labels": {"port": value}}}),

@@ -6,8 +6,6 @@ import pytest
 
 import opkit
 
-pytestmark = pytest.mark.rule("13.4")
-
 
 def child(name=None):
     return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name} if name else {"generateName": "c-"}}

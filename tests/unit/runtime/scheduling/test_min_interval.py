@@ -14,8 +14,6 @@ from tests.support.sizes import cases
 from tests.unit.runtime.dynamic.bundles import child, crd
 from tests.unit.sharedqueue.group import Group
 
-pytestmark = pytest.mark.rule("6.17")
-
 APPS = ("example.com", "v1", "apps")
 APP = ("apps", "a")
 

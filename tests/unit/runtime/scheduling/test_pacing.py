@@ -9,8 +9,6 @@ import opkit
 from opkit._runtime.scheduling.pacing import Pacer
 from tests.unit.runtime.scheduling.rate_limits import PlainRetries, Service, Workload, simulate
 
-pytestmark = pytest.mark.rule("6.15")
-
 THREE_REQUESTS = Workload(limit=60, window=60, burst=60, requests=3, objects=60, latency=0.2)
 
 

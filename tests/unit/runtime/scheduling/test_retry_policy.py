@@ -130,7 +130,6 @@ def test_conflict_preserves_the_current_backoff(controller):
     assert asyncio.run(results.settle(controller, request(conflicts=2), conflict)).conflicts == 0
 
 
-@pytest.mark.rule("6.6")
 def test_object_is_tracked_as_failing_until_success_or_deletion(controller):
     settle(controller, failed())
     for outcome in (Outcome.SKIPPED, Outcome.CANCELLED):
@@ -174,14 +173,12 @@ def test_only_unexpected_errors_are_logged_with_a_traceback(controller, caplog, 
     assert [bool(line.exc_info) for line in lines] == ([] if level is None else [traceback])
 
 
-@pytest.mark.rule("6.12")
 def test_nothing_is_scheduled_without_resync_or_retries():
     controller = with_resync(None)
     for report in (failed(opkit.PermanentError()), succeeded(), Report(Outcome.SKIPPED, filtered_by="paused")):
         assert settle(controller, report) is None
 
 
-@pytest.mark.rule("6.6")
 def test_giving_up_and_invalid_delays_are_logged_as_errors(controller, caplog):
     settle(controller, failed(), attempt=3)
     assert not [line for line in caplog.records if line.levelno >= logging.ERROR]

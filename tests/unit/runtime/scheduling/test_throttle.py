@@ -55,7 +55,6 @@ def settings_with(limit):
     return settings
 
 
-@pytest.mark.rule("6.14", "6.15")
 @pytest.mark.parametrize(
     ("service", "limit", "latency"),
     [
@@ -116,7 +115,6 @@ def refusing(webapps):
     return webapps(reconcile, finalizers=[cleanup], error_condition="Ready", retry=opkit.Retry(attempts=1)), refusals
 
 
-@pytest.mark.rule("6.16")
 def test_a_throttled_call_is_no_failure(refusing, outcomes):
     op, _ = refusing
     web = op.add("webapps", "a")
@@ -135,7 +133,6 @@ def test_a_throttled_call_is_no_failure(refusing, outcomes):
     assert op.metric("opkit_objects_throttled") == 0
 
 
-@pytest.mark.rule("6.14")
 def test_finalizers_wait_and_stay(refusing):
     op, refusals = refusing
     first, second = op.add("webapps", "a"), op.add("webapps", "b")
@@ -222,7 +219,6 @@ def test_an_invalid_delay_is_rejected(delay, error):
         opkit.Throttled(delay)
 
 
-@pytest.mark.rule("6.14")
 @pytest.mark.parametrize("is_async", [False, True])
 @pytest.mark.parametrize("role", ["reconcile", "finalizer", "delete"])
 @pytest.mark.parametrize(("others", "outcome"), [([], "throttled"), ([ValueError("bad tier")], "failure")])
@@ -253,7 +249,6 @@ def test_the_longest_delay_in_an_exception_group_applies(webapps, role, is_async
     assert other.uid in [call.uid for call in op.calls()]
 
 
-@pytest.mark.rule("6.14")
 def test_a_failure_beside_throttled_in_a_task_group_is_reported(webapps):
     async def request(error):
         raise error
@@ -270,7 +265,6 @@ def test_a_failure_beside_throttled_in_a_task_group_is_reported(webapps):
     assert "TemporaryError: bad tier" in op.get(web).status["conditions"][0]["message"]
 
 
-@pytest.mark.rule("6.14")
 def test_an_object_that_alone_is_refused_stops_pausing_the_others(webapps):
     async def reconcile(name):
         if name == "refused":
@@ -317,7 +311,6 @@ def test_an_object_with_a_new_key_leaves_the_pause(webapps, outcomes):
     assert (outcomes(op), op.metric("opkit_objects_throttled")) == (["throttled", "success"], 0)
 
 
-@pytest.mark.rule("6.16")
 def test_each_long_wait_posts_one_event(refusing):
     op, refusals = refusing
     refusals[:] = [60] * 30
@@ -334,7 +327,6 @@ def test_each_long_wait_posts_one_event(refusing):
     assert sum(event["count"] for event in op.list("events")) == 2
 
 
-@pytest.mark.rule("6.16")
 @pytest.mark.parametrize(("is_enabled", "count"), [(True, 20), (False, 0)])
 def test_objects_behind_a_long_pause_get_a_limited_number_of_events(webapps, is_enabled, count):
     async def reconcile():

@@ -6,8 +6,6 @@ import opkit
 from tests.unit.runtime.sources.test_references import APPS, relabel, seen, triggered_by
 from tests.unit.runtime.sources.test_select import add_app, declare
 
-pytestmark = pytest.mark.rule("13.32")
-
 REJECTING = {
     "on_add": lambda body: False,
     "on_update": lambda new, old: False,

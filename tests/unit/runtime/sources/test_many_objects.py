@@ -65,7 +65,6 @@ def test_a_read_by_name_costs_the_same_among_many(start, registry, relation):
     assert costs[30][1] <= 1.25 * costs[3][1]  # a result may have to be deserialized
 
 
-@pytest.mark.rule("13.38")
 @pytest.mark.parametrize("kind", ["configmaps", "secrets"], ids=["referred to", "not referred to"])
 def test_concurrent_runs_read_references_of_any_kind_in_linear_time(event_injector, registry, kind):
     declare_relation(registry, "any kind")

@@ -14,13 +14,11 @@ def ran(standing, seconds, number=0, **options):
     standing.note_run(at(seconds, number), **options)
 
 
-@pytest.mark.rule("12.4")
 def test_first_value_is_the_baseline_before_any_reconcile():
     one = PolledValues()
     assert [one.take(value, at(0)) for value in (1, 1, 2)] == [False, False, True]
 
 
-@pytest.mark.rule("12.3")
 def test_first_value_after_a_reconcile_is_the_baseline():
     one = PolledValues()
     one.take("wrong", at(0, 1))
@@ -38,7 +36,6 @@ def test_poll_started_before_the_reconcile_ended_is_not_the_baseline():
     assert one.take("before", at(20))
 
 
-@pytest.mark.rule("12.2")
 def test_repeated_drift_is_detected_each_time():
     one = PolledValues()
     ran(one, 0, 1)
@@ -49,7 +46,6 @@ def test_repeated_drift_is_detected_each_time():
         assert not one.take("right", at(minute, 2))
 
 
-@pytest.mark.rule("12.3")
 @pytest.mark.parametrize("value, is_news", [("right", False), ("wrong", True)])
 def test_late_poll_is_compared_with_the_value_before_the_reconcile(value, is_news):
     one = PolledValues()
@@ -58,7 +54,6 @@ def test_late_poll_is_compared_with_the_value_before_the_reconcile(value, is_new
     assert one.take(value, at(30)) is is_news
 
 
-@pytest.mark.rule("12.4")
 def test_first_value_after_failed_polls_counts_as_changed():
     one = PolledValues()
     ran(one, 0, is_in_backoff=True)
@@ -98,7 +93,6 @@ def test_incomparable_value_counts_as_changed():
     assert one.take(Odd(), at(1))
 
 
-@pytest.mark.rule("12.5")
 def test_extra_polls_are_rate_limited_after_a_burst_of_ten():
     allowance = TokenBucket(10, 6.0)
     for _ in range(10):
@@ -121,7 +115,6 @@ def test_allowance_stays_between_zero_and_the_burst():
     assert allowance.wait(6000.0) == pytest.approx(6.0)
 
 
-@pytest.mark.rule("12.3")
 def test_baseline_window_is_exactly_one_second():
     for seconds, is_news in ((1.0, False), (1.1, True)):
         one = PolledValues()

@@ -25,7 +25,6 @@ def reconciled(registry):
     return names
 
 
-@pytest.mark.rule("12.1")
 @pytest.mark.parametrize("is_async", [True, False], ids=["async", "sync"])
 def test_poll_reconciles_only_objects_whose_value_changed(event_injector, registry, reconciled, is_async):
     state = {"a": 1, "b": 1}
@@ -50,7 +49,6 @@ def test_poll_reconciles_only_objects_whose_value_changed(event_injector, regist
     assert sorted(reconciled) == [("a", "POLL"), ("b", "POLL"), ("c", "POLL")]
 
 
-@pytest.mark.rule("12.1")
 def test_per_object_poll_reconciles_the_changed_object(event_injector, registry, reconciled):
     state = {"a": 1, "b": 1}
 
@@ -69,7 +67,6 @@ def test_per_object_poll_reconciles_the_changed_object(event_injector, registry,
     assert reconciled == [("b", "POLL")]
 
 
-@pytest.mark.rule("12.6")
 def test_failing_poll_backs_off_and_recovers(event_injector, registry, reconciled, caplog):
     times = []
     state = {"a": 1}
@@ -99,7 +96,6 @@ def test_failing_poll_backs_off_and_recovers(event_injector, registry, reconcile
     assert op._process.operator.polls() == {"fetch": "ok"}
 
 
-@pytest.mark.rule("2.18")
 def test_filters_do_not_apply_to_polls(event_injector, registry, reconciled):
     opkit.filter.generic(*PRIMARY, registry=registry)(lambda body: False)
     state = {"a": 1}
@@ -167,7 +163,6 @@ def world(event_injector, registry):
     return lambda each, **options: World(event_injector, registry, each, **options)
 
 
-@pytest.mark.rule("12.3")
 @BOTH
 def test_drift_right_after_the_first_reconcile_is_detected(world, each):
     one = world(each)
@@ -178,7 +173,6 @@ def test_drift_right_after_the_first_reconcile_is_detected(world, each):
     assert one.values == {"a": "right"} and one.runs == ["a", "a"]
 
 
-@pytest.mark.rule("12.2")
 @BOTH
 def test_the_same_drift_is_repaired_each_time(world, each):
     one = world(each)
@@ -190,7 +184,6 @@ def test_the_same_drift_is_repaired_each_time(world, each):
         assert one.values == {"a": "right"} and len(one.runs) == 1 + number
 
 
-@pytest.mark.rule("12.2")
 @BOTH
 def test_external_change_made_by_a_reconcile_triggers_no_other(world, each):
     one = world(each)
@@ -205,7 +198,6 @@ def test_external_change_made_by_a_reconcile_triggers_no_other(world, each):
     assert len(one.runs) == before
 
 
-@pytest.mark.rule("12.4")
 @BOTH
 def test_change_during_a_poll_outage_is_reconciled(world, each):
     one = world(each)
@@ -220,7 +212,6 @@ def test_change_during_a_poll_outage_is_reconciled(world, each):
 
 
 @pytest.mark.full
-@pytest.mark.rule("12.4")
 @BOTH
 def test_startup_polls_each_object_and_reconciles_it_once(world, each):
     one = world(each)
@@ -232,7 +223,6 @@ def test_startup_polls_each_object_and_reconciles_it_once(world, each):
     assert len(one.runs) == 100
 
 
-@pytest.mark.rule("12.5")
 @BOTH
 @pytest.mark.full(keep=1)
 def test_polls_after_reconciles_are_rate_limited(world, each):
@@ -246,7 +236,6 @@ def test_polls_after_reconciles_are_rate_limited(world, each):
     assert len(one.polled) <= 10 + 5 + 1
 
 
-@pytest.mark.rule("12.6")
 def test_one_failing_object_does_not_delay_other_polls(world, caplog):
     one = world(True, interval=10)
     one.down = {"bad"}
@@ -263,7 +252,6 @@ def test_one_failing_object_does_not_delay_other_polls(world, caplog):
     assert one.values["good"] == "right"
 
 
-@pytest.mark.rule("12.5")
 def test_one_hanging_object_does_not_delay_other_polls(event_injector, registry, reconciled):
 
     polled = []
@@ -372,7 +360,6 @@ def test_poll_stops_when_its_crd_is_deleted(event_injector, registry, reconciled
     assert polled == []
 
 
-@pytest.mark.rule("12.6")
 @pytest.mark.parametrize("takes", [0, 5], ids=["between-polls", "during-a-poll"])
 @pytest.mark.parametrize("each", [True, False])
 def test_reconcile_does_not_shorten_the_backoff_of_a_failing_poll(event_injector, registry, reconciled, each, takes):
@@ -398,7 +385,6 @@ def test_reconcile_does_not_shorten_the_backoff_of_a_failing_poll(event_injector
     assert len(polled) == 2
 
 
-@pytest.mark.rule("12.6")
 @pytest.mark.parametrize("ends", ["returns", "awaits"])
 @pytest.mark.parametrize("each", [True, False])
 def test_poll_that_cancels_its_own_task_continues(event_injector, registry, reconciled, each, ends):
@@ -440,7 +426,6 @@ def test_poll_status_shows_the_error_of_any_object(world):
     assert one.op._process.operator.polls() == {"of_each": "ok"}
 
 
-@pytest.mark.rule("10.6")
 @BOTH
 @pytest.mark.parametrize("reason", ["stop", "definition"])
 def test_cancelled_poll_may_clean_up(event_injector, registry, reconciled, each, reason, caplog):
@@ -554,7 +539,6 @@ def test_reconcile_that_ends_during_a_poll_causes_another_poll(event_injector, r
     assert begun == [last + 70]
 
 
-@pytest.mark.rule("12.5")
 def test_concurrent_polls_respect_the_parallel_limit(event_injector, registry, reconciled):
     at_work, most, done = set(), [], []
 
@@ -612,7 +596,6 @@ def test_backoff_is_never_shorter_than_the_interval(world, each, interval):
     assert len(one.polled) == 7
 
 
-@pytest.mark.rule("12.6")
 @BOTH
 @pytest.mark.full(keep=1)
 def test_poll_backoff_is_capped_at_ten_minutes(world, each):
@@ -625,7 +608,6 @@ def test_poll_backoff_is_capped_at_ten_minutes(world, each):
     assert len(one.polled) == 1100
 
 
-@pytest.mark.rule("12.4")
 @BOTH
 def test_failed_baseline_poll_causes_another_reconcile(event_injector, registry, each):
     values, runs, down = {}, [], [True]
@@ -653,7 +635,6 @@ def test_failed_baseline_poll_causes_another_reconcile(event_injector, registry,
     assert runs == ["a", "a"]
 
 
-@pytest.mark.rule("12.5")
 @pytest.mark.parametrize("interval, takes", [(300, 200), (10, 50)], ids=["as-long-as-its-interval", "a-minute"])
 def test_per_object_poll_timeout_is_the_longer_of_a_minute_and_the_interval(
     event_injector, registry, reconciled, interval, takes

@@ -45,7 +45,6 @@ def relabel(op, name, n, namespace="default"):
     op.modify(("secrets", name, namespace), {"metadata": {"labels": {"n": str(n)}}})
 
 
-@pytest.mark.rule("13.10")
 def test_exactly_the_referrers_are_reconciled(event_injector, reader):
     op = event_injector(reader)
     for app, refs in {"a": ["x"], "b": ["x", "x", "y"], "c": ["y"], "d": [None, ""]}.items():
@@ -60,7 +59,6 @@ def test_exactly_the_referrers_are_reconciled(event_injector, reader):
 
 
 @pytest.mark.full(keep=2)
-@pytest.mark.rule("13.10")
 @pytest.mark.parametrize("restarts", [False, True])
 def test_the_index_follows_the_primary(event_injector, reader, restarts):
     op = event_injector(reader)
@@ -80,7 +78,6 @@ def test_the_index_follows_the_primary(event_injector, reader, restarts):
     assert triggered_by(op, lambda: relabel(op, "y", 3)) == []
 
 
-@pytest.mark.rule("13.10")
 def test_a_deletion_while_the_watch_is_down_is_noticed(event_injector, reader):
     op = event_injector(reader)
     secret = op.add("secrets", "x", labels={"n": "1"})
@@ -385,7 +382,6 @@ def needs_password(event_injector, registry):
     return op
 
 
-@pytest.mark.rule("6.4")
 def test_the_fix_in_a_referenced_object_does_not_wait_for_the_backoff(needs_password):
     op = needs_password
     for key in ("pasword", "passwort", "password"):
@@ -396,7 +392,6 @@ def test_the_fix_in_a_referenced_object_does_not_wait_for_the_backoff(needs_pass
     assert op.metric("opkit_objects_failing") == 0
 
 
-@pytest.mark.rule("6.4")
 @pytest.mark.full
 def test_a_referenced_object_that_keeps_changing_causes_no_hot_loop(needs_password):
     op = needs_password

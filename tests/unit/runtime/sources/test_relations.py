@@ -11,7 +11,6 @@ WEBS = Resource("example.com", "v1", "webs", kind="Web")
 OWNER = {"apiVersion": "example.com/v1", "kind": "Web", "name": "a", "uid": "u1"}
 
 
-@pytest.mark.rule("13.1")
 @pytest.mark.parametrize(
     "difference",
     [
@@ -41,7 +40,6 @@ def test_core_group_owner_has_no_group_in_its_api_version():
     assert list(relate({"metadata": {"ownerReferences": [owner, {**owner, "apiVersion": "a.io/v1"}]}})) == ["u1"]
 
 
-@pytest.mark.rule("13.2")
 @pytest.mark.parametrize(
     ("result", "names"),
     [
@@ -66,7 +64,6 @@ def test_namespace_is_ignored_for_cluster_scoped_primaries(result):
     assert list(named(result, "ns", namespaced=False)) == [(None, "a")]
 
 
-@pytest.mark.rule("13.2")
 @pytest.mark.parametrize("result", [1, True, b"a", {"a": "b"}, (1, "a"), [1], ["a", {"b": 1}]])
 def test_other_mapper_results_are_rejected(result):
     with pytest.raises(TypeError, match=r"expected a pair|must return names"):

@@ -77,7 +77,6 @@ def test_unowned_object_triggers_no_reconcile(event_injector, registry, owning):
     assert len(op.calls()) == before
 
 
-@pytest.mark.rule("13.4")
 def test_own_updates_of_children_trigger_no_reconcile(event_injector, registry, owning):
     op = event_injector(registry)
     web = op.add("webs", "a", spec={"replicas": 1})
@@ -88,7 +87,6 @@ def test_own_updates_of_children_trigger_no_reconcile(event_injector, registry, 
     assert {one.by for one in op.filtered()} == {"write-echo"}
 
 
-@pytest.mark.rule("13.3")
 def test_deleted_child_is_recreated(event_injector, registry, owning):
     op = event_injector(registry)
     op.add("webs", "a", spec={})
@@ -109,7 +107,6 @@ def test_first_reconcile_sees_existing_children(event_injector, registry, owning
     assert owning == [[4]]
 
 
-@pytest.mark.rule("13.1")
 @pytest.mark.parametrize("is_controller", [True, False], ids=["controller", "plain-owner"])
 def test_any_owner_reference_counts(event_injector, registry, owning, is_controller):
     op = event_injector(registry)
@@ -127,7 +124,6 @@ def test_any_owner_reference_counts(event_injector, registry, owning, is_control
     assert len(op.calls()) == before + 1
 
 
-@pytest.mark.rule("13.1")
 def test_owner_reference_matches_by_uid_not_name(event_injector, registry, owning):
     op = event_injector(registry)
     op.add("webs", "a", spec={})
@@ -154,7 +150,6 @@ def mapping(registry, result, **filters):
 
 
 @pytest.mark.full(keep=2)
-@pytest.mark.rule("13.2")
 @pytest.mark.parametrize(
     ("result", "expected"),
     [
@@ -178,7 +173,6 @@ def test_mapper_result_selects_the_primaries_to_reconcile(event_injector, regist
     assert {call.name for call in op.calls()[before:]} == expected
 
 
-@pytest.mark.rule("13.3")
 def test_update_reconciles_the_primaries_of_the_old_and_new_body(event_injector, registry):
     handler = mapping(registry, lambda body: body["data"]["for"])
     op = event_injector(registry)
@@ -193,7 +187,6 @@ def test_update_reconciles_the_primaries_of_the_old_and_new_body(event_injector,
     assert handler.seen == {"a": [], "b": ["cm"], "c": []}
 
 
-@pytest.mark.rule("2.18")
 def test_default_filters_do_not_apply_to_secondaries(event_injector, registry):
     refuse = opkit.filter.update(lambda new, old: "quiet" not in new.labels)
     mapping(registry, lambda body: "a", on_update=refuse)
@@ -292,7 +285,6 @@ def test_duplicate_references_to_a_primary_count_once(event_injector, way):
     assert seen[-2:] == [("a", 0), ("b", 0)]
 
 
-@pytest.mark.rule("7.7")
 @pytest.mark.parametrize("how", ["patch", "create", "delete-and-create"])
 def test_writing_another_primary_reconciles_it(event_injector, how):
     registry = opkit.Registry()
@@ -320,7 +312,6 @@ def test_writing_another_primary_reconciles_it(event_injector, how):
     assert [call.name for call in op.calls()].count("a") == 2
 
 
-@pytest.mark.rule("13.4")
 @pytest.mark.parametrize("owner", ["own", "other"])
 def test_writing_the_child_of_another_primary_reconciles_that_primary(event_injector, owner):
     registry = opkit.Registry()
@@ -343,7 +334,6 @@ def test_writing_the_child_of_another_primary_reconciles_that_primary(event_inje
     assert len(op.calls(ref=webs["a"])) <= 3
 
 
-@pytest.mark.rule("13.3")
 @pytest.mark.parametrize("bad", [5, {"a": 1}, ["a", 5], "raise"], ids=["number", "dict", "half-bad", "raises"])
 def test_mapper_failure_for_one_object_does_not_affect_the_batch(event_injector, bad, caplog):
     registry, seen = opkit.Registry(), []
@@ -371,7 +361,6 @@ def test_mapper_failure_for_one_object_does_not_affect_the_batch(event_injector,
     assert seen == ["a"] and "failed on default/bad" in caplog.text
 
 
-@pytest.mark.rule("13.4")
 def test_child_written_by_one_controller_triggers_the_other(event_injector, registry):
 
     seen, wanted = [], []
@@ -437,7 +426,6 @@ def test_deleted_and_unrelated_secondaries_are_released():
     assert not dependents.relation._uids
 
 
-@pytest.mark.rule("13.7")
 def test_tracked_child_missing_from_a_list_reconciles_its_primary():
     store, asked = Store(), []
     dependents = widgets(store, asked)
@@ -454,7 +442,6 @@ def test_tracked_child_missing_from_a_list_reconciles_its_primary():
     assert [key for key, *_ in asked] == ["x", "u"]
 
 
-@pytest.mark.rule("13.7")
 def test_child_tracked_after_the_list_reconciles_its_primary_immediately():
     asked = []
     dependents = widgets(Store(), asked)
@@ -473,7 +460,6 @@ def test_tracked_children_are_bounded():
     assert len(asked) == 10_000 and asked[0][0] == "u1"
 
 
-@pytest.mark.rule("13.3")
 def test_raising_mapper_keeps_the_previous_relation(event_injector, registry):
     handler = mapping(registry, lambda body: body["data"]["for"])
     op = event_injector(registry)
@@ -611,7 +597,6 @@ async def search(cluster, name, owner):
         await create(cluster, name, owner)
 
 
-@pytest.mark.rule("13.7")
 @pytest.mark.parametrize("ensure", [apply, create, patch, get_first, search])
 @pytest.mark.parametrize("is_there", [True, False])
 @pytest.mark.full(keep=4)

@@ -293,7 +293,6 @@ def test_a_mapper_of_a_cluster_scoped_kind_needs_a_namespace(event_injector, reg
     assert "must return (namespace, name)" in caplog.text
 
 
-@pytest.mark.rule("13.3")
 def test_a_mapper_is_called_for_a_deleted_object(event_injector, registry):
     index = []
     opkit.secondary("secrets", of=APPS, registry=registry)(lambda: index)

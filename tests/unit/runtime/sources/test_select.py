@@ -12,8 +12,6 @@ from tests.unit.leaderelection.operators.test_ring import sharded
 from tests.unit.runtime.sources.test_references import APPS, relabel, seen, triggered_by
 from tests.unit.sharedqueue.group import Group
 
-pytestmark = pytest.mark.rule("13.31")
-
 PUBLIC = {"selector": "n", "namespace_selector": "public"}
 
 

@@ -33,7 +33,6 @@ def start(registry, event_injector):
     return lambda: event_injector(registry)
 
 
-@pytest.mark.rule("23.1")
 def test_arguments_describe_the_request(start):
     seen = []
 
@@ -49,7 +48,6 @@ def test_arguments_describe_the_request(start):
     assert seen == [("create", None, 1), ("update", 1, 2), ("delete", 2, 2)]
 
 
-@pytest.mark.rule("23.1")
 @pytest.mark.parametrize("decorator", [opkit.validate, opkit.mutate])
 def test_denied_write_stores_nothing(start, decorator):
     @decorator(*WEBAPPS)
@@ -75,7 +73,6 @@ def test_false_condition_allows_the_write_without_a_call(start):
         op.add("webapps", "b", spec={"strict": True})
 
 
-@pytest.mark.rule("23.3")
 def test_python_validator_rejects_the_write(start):
     @opkit.validate(*WEBAPPS)
     def check(spec: Spec): ...
@@ -85,7 +82,6 @@ def test_python_validator_rejects_the_write(start):
     assert caught.value.status == 422
 
 
-@pytest.mark.rule("23.3")
 def test_optional_parameter_lets_a_mutating_webhook_repair_the_object(start):
     @opkit.mutate(*WEBAPPS)
     def repair(spec: Spec | None, body, patch):
@@ -197,7 +193,6 @@ def edit_list_and_patch_label(spec, patch):
     patch.metadata.labels["a"] = "b"
 
 
-@pytest.mark.rule("23.18")
 @pytest.mark.parametrize("handler", [edit_model, edit_list_and_patch_label])
 def test_edit_that_is_not_in_the_patch_fails_the_test(start, handler):
     opkit.mutate(*WEBAPPS)(handler)
@@ -205,7 +200,6 @@ def test_edit_that_is_not_in_the_patch_fails_the_test(start, handler):
         start().add("webapps", "a", spec={"image": "a:1", "hosts": ["a"]})
 
 
-@pytest.mark.rule("23.18")
 def test_misspelled_field_fails_the_test(start):
     @opkit.mutate("pods")
     def default(patch):
@@ -215,7 +209,6 @@ def test_misspelled_field_fails_the_test(start):
         start().add("pods", "a", spec={"containers": [APP]})
 
 
-@pytest.mark.rule("23.18")
 def test_conversion_that_loses_an_annotation_fails_the_test(start):
     def forget(body):
         body["metadata"].pop("annotations", None)
@@ -269,7 +262,6 @@ def test_new_rule_cannot_block_the_retry_of_a_kopf_delete_handler(event_injector
     assert not op.exists(web)
 
 
-@pytest.mark.rule("23.7")
 @pytest.mark.parametrize("is_async", [False, True])
 def test_webhook_can_read_other_objects(start, is_async):
     def decide(found):
@@ -319,7 +311,6 @@ def test_new_rule_cannot_block_the_removal_of_a_finalizer(start):
     assert not op.exists(web)
 
 
-@pytest.mark.rule("23.5")
 @pytest.mark.parametrize("on_failure", ["fail", "ignore"])
 def test_slow_handler_is_cancelled_before_the_server_times_out(start, on_failure):
     @opkit.validate(*WEBAPPS, timeout=10, on_failure=on_failure)

@@ -130,7 +130,6 @@ FAILURES = {
 
 
 @pytest.mark.full(keep=2)
-@pytest.mark.rule("23.2", "23.9")
 @pytest.mark.parametrize("on_failure", ["fail", "ignore"])
 @pytest.mark.parametrize("failure", FAILURES)
 def test_unexpected_failure_follows_the_policy_and_hides_the_object(respond, caplog, failure, on_failure):
@@ -175,7 +174,6 @@ def test_failure_keeps_the_words_of_the_code(respond, caplog):
     assert "RuntimeError: the registry has no field 'digest'" in caplog.text
 
 
-@pytest.mark.rule("23.7")
 def test_webhook_cannot_write(respond, caplog):
     @opkit.validate(*WEBAPPS)
     async def check(cluster):
@@ -194,7 +192,6 @@ def test_edit_of_the_copy_is_logged(respond, caplog):
     assert "write the changes to `patch`" in caplog.text
 
 
-@pytest.mark.rule("23.8")
 def test_first_request_waits_for_the_startup_handlers(respond):
     started = threading.Event()
 
@@ -207,7 +204,6 @@ def test_first_request_waits_for_the_startup_handlers(respond):
     assert respond(admission())["allowed"]
 
 
-@pytest.mark.rule("23.9", "23.13")
 def test_hanging_handler_blocks_no_other_and_its_late_error_is_not_logged(registry, caplog):
     release = threading.Event()
 
@@ -233,7 +229,6 @@ def test_hanging_handler_blocks_no_other_and_its_late_error_is_not_logged(regist
     assert SECRET not in caplog.text
 
 
-@pytest.mark.rule("23.9")
 def test_a_late_error_is_not_logged_if_the_event_loop_ends_at_that_moment(registry, caplog):
     release, threads = threading.Event(), []
 
@@ -267,7 +262,6 @@ def chain(first):
         opkit.convert("webapps.example.com", from_=source, to=target)(lambda body: body)
 
 
-@pytest.mark.rule("23.10")
 def test_conversions_are_chained_and_keep_the_order_status_and_identity(respond):
     chain(lambda body: {"metadata": {"name": "other", "annotations": {"x": "y"}}, "spec": {"n": 1}})
     current = {**OBJECT, "apiVersion": "example.com/v3"}
@@ -310,7 +304,6 @@ def test_converter_cannot_return_its_typed_object(respond, caplog):
     assert "not the typed object" in caplog.text
 
 
-@pytest.mark.rule("23.9", "23.10")
 @pytest.mark.parametrize(
     "function",
     [
@@ -338,7 +331,6 @@ def rename_password():
         )
 
 
-@pytest.mark.rule("23.20")
 @pytest.mark.parametrize("operation", ["UPDATE", "DELETE"])
 def test_request_in_another_version_is_converted_for_validation(respond, operation):
     @opkit.validate("example.com", "v2", "webapps", operations=["update", "delete"])
@@ -350,7 +342,6 @@ def test_request_in_another_version_is_converted_for_validation(respond, operati
     assert respond(review)["status"]["message"] == "v2 example.com/v2 ['token', 'token']"
 
 
-@pytest.mark.rule("23.20")
 def test_mutation_in_another_version_is_converted_back(respond):
     @opkit.mutate("example.com", "v2", "webapps")
     def change(spec, patch):
@@ -363,7 +354,6 @@ def test_mutation_in_another_version_is_converted_back(respond):
     assert patched == {**OBJECT, "metadata": metadata, "spec": {"password": SECRET.upper()}}
 
 
-@pytest.mark.rule("23.20")
 def test_request_in_another_version_fails_without_converters(respond, caplog):
     opkit.validate("example.com", "v2", "webapps", name="a.b.c")(lambda: None)
     assert respond(admission())["status"]["code"] == 500

@@ -17,7 +17,6 @@ def names(op, resource="configmaps"):
 
 
 @BOTH_WAYS
-@pytest.mark.rule("14.9")
 def test_kinds_are_reconciled_whenever_they_are_installed(event_injector, registry, owns):
     op = event_injector(composer(registry, owns=owns))
     op.apply(crd("Site"))

@@ -123,7 +123,6 @@ def test_fields_missing_from_the_crd_are_retried_only_the_first_time(loop):
     assert send(loop, writes, WITHOUT, {"status": {"n": 1, "m": 1}}) == pytest.approx(1.5)
 
 
-@pytest.mark.rule("14.5")
 def test_dropped_status_is_resent_to_the_subresource(deliver):
     sent, raised = deliver(WITHOUT, {"spec": {"x": 1}, "status": {"n": 1}}, object={"spec": {"x": 1}}, status=TAKEN)
     assert sent[1:] == [("status", TAKEN)] and raised is None

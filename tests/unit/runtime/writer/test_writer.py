@@ -79,7 +79,6 @@ def test_concurrent_own_writes_all_apply_and_trigger_no_reconcile(webapps, strat
     assert (op.get(web).labels, op.get(web).status) == ({"a": "b", "c": "d"}, {"phase": "Ready"})
 
 
-@pytest.mark.rule("7.7")
 @pytest.mark.parametrize("way", ["patch", "json", "replace", "apply"])
 def test_own_writes_of_any_verb_trigger_other_controllers(registry, event_injector, way):
 
@@ -171,7 +170,6 @@ def test_no_op_write_does_not_suppress_an_external_event(webapps):
     assert seen == [{"n": "1"}, {"n": "2", "ready": "yes"}]
 
 
-@pytest.mark.rule("7.4")
 def test_no_op_merge_patch_is_not_sent(webapps):
 
     async def reconcile(patch, cluster, name):
@@ -186,7 +184,6 @@ def test_no_op_merge_patch_is_not_sent(webapps):
     assert not op.writes() and len(op.skipped_writes()) == 3
 
 
-@pytest.mark.rule("7.4")
 def test_skipped_write_returns_the_cached_body(webapps):
     answers = []
 
@@ -199,7 +196,6 @@ def test_skipped_write_returns_the_cached_body(webapps):
     assert answers[0].spec == {"n": 1} and not op.writes()
 
 
-@pytest.mark.rule("7.1")
 def test_next_reconcile_sees_the_write_response(webapps):
     seen = []
 
@@ -217,7 +213,6 @@ def test_next_reconcile_sees_the_write_response(webapps):
     assert seen == [0, 1, 2] and op.get(web).status == {"runs": 3}
 
 
-@pytest.mark.rule("15.1")
 @pytest.mark.parametrize("sent, skipped", [(True, False), (False, True)], ids=["sent", "skipped"])
 def test_writes_appear_in_the_decision_log(webapps, sent, skipped):
 

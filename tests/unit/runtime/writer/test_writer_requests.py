@@ -429,7 +429,6 @@ def test_write_of_no_controller_is_suppressed_for_all_controllers(verb):
     assert harness.echo_for() == EVERYONE
 
 
-@pytest.mark.rule("7.11")
 def test_field_manager_is_truncated_to_128_characters():
     assert field_manager("shop", "webs") == "shop/webs"
     assert len(field_manager("shop", "w" * 200)) == 128
