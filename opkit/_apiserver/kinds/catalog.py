@@ -34,8 +34,8 @@ class Catalog:
         """
         Return the kinds that discovery lists.
 
-        That omits a plain storage kind while a CRD has one of its names, such as `ipaddresses`. Earlier releases served
-        only the CRD, so that name must not become ambiguous.
+        That omits a plain storage kind while a CRD has one of its names, such as `ipaddresses`. That name then means
+        the custom resource, instead of being ambiguous.
         """
         if self._listed is None:
             kinds = self._kinds.values()

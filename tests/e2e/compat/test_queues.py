@@ -25,7 +25,7 @@ async def check(url, stored):
         assert await queue.identity()
         assert await queue.record_operator("shop.example.com") == "shop.example.com"
         assert await contents(queue) == {key: pytest.approx(one, abs=30) for key, one in stored["entries"].items()}
-        assert await failures(queue) == stored.get("failures", {})  # stored since 0.6.0
+        assert await failures(queue) == stored.get("failures", {})  # older fixtures have none
         assert sorted(await drain()) == ["changed", "listed", "resync"]
         assert [entry.name for entry in await queue.reclaim(lambda _: 0)] == ["abandoned"]
         assert await drain() == ["abandoned"]

@@ -68,7 +68,7 @@ def test_a_chart_from_a_release_renders_no_new_role_or_policy(tmp_path, template
     project = copy_upgraded(RELEASED, tmp_path / "webhooks")
     chart = project / "chart"
     expected = set(by_name(helm("template", chart)))
-    expected.add(("PodDisruptionBudget", "default", "release-name-shopoperator-operator"))  # 0.2.0 had none
+    expected.add(("PodDisruptionBudget", "default", "release-name-shopoperator-operator"))  # not in the fixture
     with (chart / "values.yaml").open("a") as values:
         values.write("networkPolicy: {enabled: true, metricsFrom: {team: a}}\n" if template else "# edited\n")
     if template:

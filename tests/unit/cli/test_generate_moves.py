@@ -39,7 +39,7 @@ def test_the_old_installation_is_removed_in_a_safe_order(generate, words):
 
 def test_the_namespace_and_the_lease_stay(generate, folder):
     generate("--name=old --leader-election=single")
-    with (folder / "config/operator.yaml").open("a") as file:  # where an earlier release had it
+    with (folder / "config/operator.yaml").open("a") as file:  # as in the files of an earlier release
         file.write("---\n" + (folder / "config/namespace.yaml").read_text())
     objects = deleted(generate("--name=new --leader-election=single"))
     assert objects and not [name for name in objects if name.startswith(("namespace", "lease", "customresource"))]

@@ -33,7 +33,7 @@ def generate(write, opkit_command):
 
 @pytest.fixture
 def existing(generate, folder):
-    """Lay the files out as earlier releases did."""
+    """Return generated files in the older layout: the Namespace in operator.yaml, and the CRD in the kustomization."""
     generate()
     config = folder / "config"
     (config / "namespace.yaml").unlink()

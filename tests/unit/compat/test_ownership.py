@@ -139,6 +139,6 @@ def test_a_recreated_owner_adopts_its_orphans(upgrade, release):
     op.settle()
     assert contents(op) == stored
     delete_owner(op)
-    # 0.2.0 did not record the owner of these children, so nothing proves that they are the new owner's.
+    # In the data of 0.2.0, these children do not name their owner, so nothing proves that they are the new owner's.
     unclaimed = {"applied", "workload"} if release.name == "0.2.0" else set()
     assert contents(op) == {name: stored[name] for name in unclaimed}

@@ -151,7 +151,7 @@ def test_an_edited_backup_is_not_replaced(old):
 
 
 def test_a_namespace_that_outlived_its_owner_is_not_collected_on_loading(tmp_path):
-    """Earlier releases did not collect Namespaces."""
+    """A state file of an earlier release can have such a Namespace."""
     store, path = new_store(collect_garbage=False), tmp_path / "state.jsonl"
     owner = {"apiVersion": "v1", "kind": "Namespace", "name": "gone", "uid": "0"}
     store.create(store.endpoint("", "v1", "namespaces"), {"metadata": {"name": "team", "ownerReferences": [owner]}})

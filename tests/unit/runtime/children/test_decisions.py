@@ -24,7 +24,7 @@ STATES = {
     "controlled": Marks(controller=Relation.OTHER),
     "orphan": Marks(synced_for=Relation.PREDECESSOR),
     "others-orphan": Marks(synced_for=Relation.OTHER),
-    "namesakes-orphan": Marks(synced_for=Relation.OTHER, is_from_other_namespace=True),
+    "same-name-orphan": Marks(synced_for=Relation.OTHER, is_from_other_namespace=True),
     "old-reference": Marks(controller=Relation.PREDECESSOR),
     "reference-removed": Marks(synced_for=OWNER),
     "restored-alone": Marks(synced_for=OWNER, is_restored=True),
@@ -51,7 +51,7 @@ applied-unowned    USE       USE      ADOPT    REJECT   USE      USE      USE
 controlled         REJECT    REJECT   REJECT   REJECT   REJECT   REJECT   REJECT
 orphan             ADOPT     ADOPT    ADOPT    ADOPT    RETAIN   ADOPT    ORPHAN
 others-orphan      REJECT    REJECT   ADOPT    REJECT   REJECT   REJECT   REJECT
-namesakes-orphan   REJECT    REJECT   ADOPT    REJECT   REJECT   REJECT   REJECT
+same-name-orphan   REJECT    REJECT   ADOPT    REJECT   REJECT   REJECT   REJECT
 old-reference      ADOPT     ADOPT    ADOPT    ADOPT    RETAIN   ADOPT    ADOPT
 reference-removed  RELEASE   RELEASE  ADOPT    RELEASE  RELEASE  RELEASE  ORPHAN
 restored-alone     ADOPT     ADOPT    ADOPT    ADOPT    RETAIN   ADOPT    ORPHAN

@@ -168,7 +168,7 @@ def test_a_restored_anchor_keeps_nothing(site, how):
 @each_wrapper
 @pytest.mark.parametrize("is_orphaned", [False, True])
 @pytest.mark.full(keep=4)
-def test_a_namesake_in_another_namespace_does_not_get_a_child(site, namespace, wrap, is_orphaned):
+def test_an_owner_of_the_same_name_in_another_namespace_gets_no_child(site, namespace, wrap, is_orphaned):
     site.sync(wrap(config(namespace, "a")))
     if is_orphaned:
         site.op.delete(("apps", "a"), propagation="orphan")
