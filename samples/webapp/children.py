@@ -2,16 +2,23 @@
 
 import hashlib
 import json
+import re
 from typing import Any
 
-from opkit import Body
+from opkit import Body, PermanentError
 
 DEFAULT_IMAGE = "nginx:stable"
 PORT = 80
+CONFIG_MAP_KEY = re.compile(r"(?!\.$|\.\.)[-._a-zA-Z0-9]{1,253}")
 
 
 def config_map(webapp: Body) -> dict[str, Any]:
     """Return the ConfigMap with the application's environment variables."""
+    for key in settings(webapp):
+        if not CONFIG_MAP_KEY.fullmatch(key):  # no retry can help, so wait until the spec changes
+            raise PermanentError(
+                f"{key!r} in spec.settings is not a ConfigMap key; use letters, digits, '-', '_' or '.'"
+            )
     return {
         "apiVersion": "v1",
         "kind": "ConfigMap",

@@ -66,6 +66,15 @@ def test_follows_its_spec(op, shop):
     assert op.get("configmaps", "shop")["data"] == {"COLOUR": "blue"}
 
 
+def test_an_invalid_setting_is_reported_and_changes_nothing(op, shop):
+    op.modify(shop, {"spec": {"replicas": 3, "settings": {"two words": "x"}}})
+    op.settle()
+    ready = next(one for one in op.get(shop).status["conditions"] if one["type"] == "Ready")
+    assert ready["status"] == "False"
+    assert "'two words' in spec.settings" in ready["message"]
+    assert op.get("deployments", "shop").spec["replicas"] == 2
+
+
 def test_reverts_manual_scaling_in_one_run(op, shop):
     before = len(op.calls("reconcile"))
     op.modify(("deployments", "shop"), {"spec": {"replicas": 9}})

@@ -66,10 +66,6 @@ spec:
                   type: object
                   additionalProperties:
                     type: string
-                  maxProperties: 1000  # bounds the cost of the rule
-                  x-kubernetes-validations:
-                    - rule: self.all(key, key.matches('^[-._a-zA-Z0-9]{1,253}$') && key != '.' && !key.startsWith('..'))
-                      message: each key must be valid in a ConfigMap, with only letters, digits, '-', '_' and '.'
                 contact:
                   description: A contact for this application. The operator ignores it.
                   type: string

@@ -9,9 +9,8 @@ import threading
 from pathlib import Path
 
 import pytest
-from packaging.specifiers import SpecifierSet
 
-from tests.e2e.requirements import helm, kube_version
+from tests.e2e.requirements import helm
 from tests.support import ROOT
 from tests.support.client import Api
 from tests.support.transcripts import sources
@@ -83,8 +82,6 @@ def test_deployment_guide_runs_from_top_to_bottom(own_server, environment, tmp_p
     """Each command is echoed before it runs, so the last one in the output is the one that failed."""
     shutil.copytree(ROOT / "samples", tmp_path / "clone/samples", ignore=shutil.ignore_patterns("__pycache__"))
     script = "".join(sources((ROOT / "docs/operations" / guide).read_text(), "sh"))
-    if guide == "deploying.md" and kube_version() in SpecifierSet("<1.25"):  # as its text says
-        script = script.replace("kubectl apply", "kubectl apply --validate=false", 1)
     api = Api(own_server.url, own_server.token, own_server.certificate)
     with Controllers(api):
         done = subprocess.run(

@@ -5,9 +5,7 @@ import subprocess
 import sys
 
 import pytest
-from packaging.specifiers import SpecifierSet
 
-from tests.e2e.requirements import kube_version
 from tests.support import ROOT
 from tests.support.sizes import exhaustive
 from tests.support.transcripts import File, steps
@@ -72,8 +70,6 @@ def test_a_new_cluster_accepts_the_manifests_in_the_order_of_the_readme(own_serv
     site = Site(own_server)
     commands = re.findall(r"^kubectl (apply -f samples/.*)", (SAMPLES / sample / "README.md").read_text(), re.MULTILINE)
     assert commands
-    if sample == "webapp" and kube_version() in SpecifierSet("<1.25"):  # as its text says
-        commands[0] += " --validate=false"
     for command in commands:
         if "customresourcedefinition" in site.kubectl(*command.split()):
             site.kubectl("wait", "--for=condition=Established", "crd", "--all")
