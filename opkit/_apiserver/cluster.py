@@ -87,13 +87,13 @@ class SimulatedCluster(ClusterApi):
             return await self._send(request, functools.partial(self._delete, request))
 
         # As in the HTTP client, the body is serialized, and Secret data is redacted from errors.
-        is_apply, is_new = request.verb == "apply", False
-        data = serialize(request.body, is_apply=is_apply)
+        data = serialize(request.body)
+        is_new = False
 
         def write(endpoint: Endpoint) -> Raw:
             nonlocal is_new
             payloads.check_size(len(data))
-            response, is_new = self._write(request, payloads.decode(data, is_apply=is_apply), endpoint)
+            response, is_new = self._write(request, payloads.decode(data, is_apply=request.verb == "apply"), endpoint)
             return response
 
         try:

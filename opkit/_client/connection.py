@@ -177,7 +177,7 @@ class Connection:
         `takes_turns` waits for a turn to connect. Watches and their lists do, because each namespace has its own.
         """
         target = f"{path}?{_encode_query(tuple(params.items()))}" if params else path
-        body = None if payload is None else serialize(payload, is_apply="apply-patch" in media_type)
+        body = None if payload is None else serialize(payload)
         headers = _headers(None if body is None else media_type, accept, user_agent)
         if total is None:
             total, read_timeout = self._timeouts.total_and_read(read_timeout, is_list=is_list)

@@ -21,11 +21,9 @@ _ESCAPE = re.compile(rb"\\\\|\\u(d[89a-f])")
 
 def decode(data: bytes, *, is_apply: bool = False) -> Any:
     """Parse the JSON that `SimulatedCluster` has serialized. Raises 400 where kube-apiserver would reject it."""
-    if not is_apply:
-        return json.loads(data, parse_constant=_reject)
-    check_escapes(data)
-    # An apply is read as YAML, in which NaN and Infinity are strings.
-    return json.loads(data, parse_constant=str)
+    if is_apply:
+        check_escapes(data)
+    return json.loads(data, parse_constant=_reject)
 
 
 def check_escapes(data: bytes) -> None:

@@ -14,10 +14,6 @@ import msgspec
 from opkit._core.api.json_errors import error_for
 from opkit._core.api.placeholder import Placeholder
 from opkit._core.api.yaml_dumps import DumpableDict
-from opkit._logging import get_logger
-from opkit.errors import Invalid
-
-logger = get_logger("opkit.objects")
 
 Raw = dict[str, Any]
 """A decoded JSON object. Treated as read-only everywhere inside opkit."""
@@ -48,21 +44,16 @@ _to_ascii = json.JSONEncoder(separators=(",", ":"), allow_nan=False).encode
 _to_unicode = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False).encode
 
 
-def serialize(payload: Any, *, is_apply: bool = False) -> bytes:
+def serialize(payload: Any) -> bytes:
     """
     Encode an HTTP request body as JSON.
 
     Raises `Invalid` for NaN or infinity, `TypeError` for any other value that is not JSON, `ValueError` for a cycle.
-    In an apply, which the server reads as YAML, NaN and infinity are strings, and get only a warning.
     """
     try:
         text = _to_ascii(payload)
     except (TypeError, ValueError) as error:
-        named = error_for(payload)
-        if not (is_apply and isinstance(named, Invalid)):
-            raise (named or error) from None
-        text = json.dumps(payload, separators=(",", ":"))
-        logger.warning("The API server reads a number as a string in %s", named.message)
+        raise (error_for(payload) or error) from None
     # The server reads an apply as YAML, which rejects the surrogate pairs that JSON uses to escape emoji.
     if "\\ud" in text:
         text = re.sub("[\x7f-\uffff]", lambda found: f"\\u{ord(found[0]):04x}", _to_unicode(payload))

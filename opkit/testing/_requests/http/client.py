@@ -64,8 +64,7 @@ async def request(
     """Send a request as opkit's HTTP client does: return a successful response, or raise `ApiError`."""
     total = RESPONSE_TIMEOUT if total is None else total
     url = f"{path}?{urllib.parse.urlencode(params)}" if params else path
-    is_apply = "apply-patch" in headers.get("Content-Type", "")
-    body = None if payload is None else serialize(payload, is_apply=is_apply)
+    body = None if payload is None else serialize(payload)
     try:
         response = await send(connection, Request(method, url, headers, body), total or None)
     except OSError as error:

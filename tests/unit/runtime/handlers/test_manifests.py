@@ -112,8 +112,7 @@ def test_bodies_are_serialized_as_for_a_real_server(webapps, verb, value, expect
     op = webapps(reconcile)
     op.add("webapps", "shop")
     op.drain()
-    # An apply is read as YAML.
-    assert results == ["NaN" if (verb, expected) == ("apply", opkit.Invalid) else expected]
+    assert results == [expected]
 
 
 def test_emoji_are_not_escaped_because_an_apply_is_yaml():

@@ -52,7 +52,7 @@ def test_a_request_names_the_field_without_its_value(webapps, verb, value, rest,
         op.add("secrets", "db")
     op.add("webapps", "a")
     op.drain()
-    assert f"data.password{rest} of Secret " in caplog.text  # for NaN in an apply, it is a warning
+    assert f"data.password{rest} of Secret " in caplog.text
     assert "data.password" in str(op.calls()[0].error)
     assert "swordfish" not in caplog.text
 
