@@ -130,17 +130,22 @@ def _check_target(manifest: Raw, verb: str) -> None:
 
 
 def check_selectors(manifest: Raw, verb: str) -> None:
-    """Raise `ValueError` for a `None` in `matchLabels`, because omitting it would widen the selector."""
-    if not may_have_null(manifest):
-        return
-    own_selector = _OWN_SELECTORS.get((str(manifest.get("apiVersion")), str(manifest.get("kind"))))
+    """Raise `ValueError` for a `None` label in a selector, because omitting it would widen the selector."""
+    if may_have_null(manifest) and (field := next(_widening_fields(manifest), None)):
+        raise InvalidValue(
+            f"cluster.{verb}(): {manifest.get('kind')} {reference(manifest)} has None in {field}, and without "
+            "that label the selector would match more objects; give the label a value, or remove its key"
+        )
+
+
+def _widening_fields(manifest: Raw) -> Iterator[str]:
+    kind = (str(manifest.get("apiVersion")), str(manifest.get("kind")))
+    match kind, manifest:
+        case ("v1", "Service"), {"spec": {"selector": dict(labels)}}:
+            yield from (f"spec.selector.{label}" for label in labels if labels[label] is None)
     for selector, label in _missing_labels(manifest, ""):
-        if selector != own_selector:
-            field = f"{selector}.matchLabels.{label}".removeprefix(".")
-            raise InvalidValue(
-                f"cluster.{verb}(): {manifest.get('kind')} {reference(manifest)} has None in {field}, and without "
-                "that label the selector would match more objects; give the label a value, or remove its key"
-            )
+        if selector != _OWN_SELECTORS.get(kind):
+            yield f"{selector}.matchLabels.{label}".removeprefix(".")
 
 
 def _missing_labels(value: Raw | list[Any], path: str) -> Iterator[tuple[str, str]]:

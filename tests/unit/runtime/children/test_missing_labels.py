@@ -1,4 +1,4 @@
-"""Test that a `None` value in `matchLabels` is refused, except in a workload's own selector."""
+"""Test that a `None` label in a selector is refused, except in a workload's own selector."""
 
 import json
 import re
@@ -83,6 +83,20 @@ def test_nothing_is_written_or_pruned(registry, event_injector, verb, form):
     assert isinstance(error, ValueError)
     assert "NetworkPolicy web has None in spec.podSelector.matchLabels.team" in str(error)
     assert len(op.writes()) == writes
+
+
+@pytest.mark.parametrize("verb", VERBS)
+def test_a_service_does_not_select_more_pods(registry, event_injector, verb):
+    @opkit.reconcile("apps.v1.example.com", owns=["services", "configmaps"], registry=registry)
+    def reconcile(cluster):
+        spec = {"selector": {"app": "web", "team": None}, "ports": [{"port": 80}]}
+        VERBS[verb](cluster, manifest("v1", "Service", spec=spec))
+
+    op = event_injector(registry)
+    op.add(*APP)
+    op.drain()
+    assert "Service web has None in spec.selector.team" in str(op.calls()[-1].error)
+    assert not op.exists("services", "web")
 
 
 @pytest.mark.parametrize(
