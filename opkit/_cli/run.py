@@ -26,6 +26,7 @@ from opkit._cli.run_options.variables import reject_unknown_variables
 from opkit._cli.run_options.webhooks import WebhookOptions, check_webhooks, webhook_options
 from opkit._cli.signals import Signals, default_signals_in_forks, exit_for_handover, exit_with_leftovers
 from opkit._cli.supervisor.membership import current_worker
+from opkit._core.api import namespace_patterns
 from opkit._core.config.settings import LeaderElectionMode, ReconcileStrategy, Settings
 from opkit._endpoints.status.local_socket import serving_status
 from opkit._generate.deployment_options.record import flags
@@ -240,6 +241,8 @@ def _check_usage(
 ) -> None:
     if watch_namespace and all_namespaces:
         raise click.UsageError("either --watch-namespace or --all-namespaces can be used, not both")
+    if problem := namespace_patterns.separate_exclusion(namespace_patterns.split(watch_namespace)):
+        raise click.UsageError(f"--watch-namespace: {problem}")
     if timeout is not None and not until_idle:
         raise click.UsageError("--timeout only works with --until-idle")
     if processes is not None and sys.platform == "win32":

@@ -25,7 +25,7 @@ from opkit._core.reconcile.triggers import Trigger
 from opkit._core.timing.clock import Clock, LoopClock, SuspendAwareClock, moment, time_of
 from opkit._leaderelection.leader_state import LeaderState
 from opkit._leaderelection.leadership import Leadership
-from opkit._logging import get_logger, guard_library_loggers
+from opkit._logging import guard_library_loggers
 from opkit._redaction.records import redact_loggers
 from opkit._registry.declarations.binding import protect_bound
 from opkit._registry.plan.plan import Plan
@@ -293,7 +293,7 @@ class Operator:
         self.plan: Plan = self._registry.compile(self.settings)
         patterns = namespace_patterns.split(namespaces)
         if problem := namespace_patterns.separate_exclusion(patterns):
-            get_logger("opkit.operator").warning("The namespace pattern %s.", problem)
+            raise ValueError(f"the namespace pattern {problem}")
         self._namespaces = frozenset(patterns)
         # No namespaces means all, as in kopf, but without its warning.
         self._clusterwide = clusterwide or not namespaces

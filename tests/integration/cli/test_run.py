@@ -116,6 +116,7 @@ def kubeconfig_for(folder, server, token="wrong"):
         pytest.param(
             ["handlers.py", "-A", "-n", "x"], "either --watch-namespace or --all-namespaces", id="both-scopes"
         ),
+        pytest.param(["handlers.py", "-n", "team-*", "-n", "!*-test"], "'team-*,!*-test'", id="separate-exclusion"),
         pytest.param(["handlers.py", "--apply", "x"], "--apply only works with --embedded", id="apply-without"),
         pytest.param(["handlers.py", "--parallel", "0"], "0 is not in the range", id="no-parallel"),
         pytest.param(["handlers.py", "--trigger", ":0"], "--trigger needs --trigger-token FILE", id="no-token"),

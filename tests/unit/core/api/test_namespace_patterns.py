@@ -1,5 +1,7 @@
 """Test namespace patterns, which follow kopf's syntax."""
 
+import re
+
 import pytest
 
 import opkit
@@ -63,10 +65,9 @@ def test_names_in_a_list_need_no_namespace_watch():
     assert exact(split(["a,b", "c,d-*,!d-test"])) == {"a", "b", "c"}
 
 
-def test_an_operator_warns_about_an_exclusion_that_widens_its_namespaces(caplog):
+def test_an_operator_rejects_an_exclusion_that_widens_its_namespaces():
     registry = opkit.Registry()
     opkit.reconcile("v1", "configmaps", registry=registry)(lambda: None)
     opkit.Operator(registry=registry, namespaces=["team-*,!*-test", "shop"])
-    assert not caplog.records
-    opkit.Operator(registry=registry, namespaces=["team-*", "!*-test"])
-    assert "use one value, 'team-*,!*-test'" in caplog.text
+    with pytest.raises(ValueError, match=re.escape("use one value, 'team-*,!*-test'")):
+        opkit.Operator(registry=registry, namespaces=["team-*", "!*-test"])
