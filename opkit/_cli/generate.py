@@ -42,7 +42,11 @@ def _without_part(context: click.Context, argument: click.Parameter, words: tupl
 @click.argument("paths", nargs=-1, metavar=f"[{'|'.join(Part)}] [PATHS]...", is_eager=True, callback=_without_part)
 @installation_options(load_offline, OPTIONS)
 @click.option("--out", metavar="DIR", help="The output directory, or - for standard output (the default).")
-@click.option("--check", is_flag=True, help="Write nothing; fail if the files in --out are out of date.")
+@click.option(
+    "--check",
+    is_flag=True,
+    help="Write nothing; fail if the files in --out are out of date, or if .dockerignore admits a credential.",
+)
 @click.option(
     "-o",
     "--output",
@@ -121,7 +125,8 @@ def generate(
     else:
         has_failed = write_manifests(generation, target, options, opkit_source)
     if generation.part is Part.ALL and (source.folder / "Dockerfile").is_file():
-        review_image(source)
+        exposes_credentials = review_image(source)
+        has_failed |= check and exposes_credentials
     if generation.part.includes(Part.OPERATOR):
         # As comments, because a script may mix this stream with the manifests.
         write_lines(f"# {note}" for note in older_opkit_notes(source.folder))

@@ -78,18 +78,20 @@ def _review_new_dockerfile(source: BuildContext, image: Image) -> None:
     write_lines(f"# {escape_line(note)}" for note in (*image.notes(), *notes))
 
 
-def review_image(source: BuildContext) -> None:
-    """Print the notes on the Dockerfile and the .dockerignore that the project has now."""
+def review_image(source: BuildContext) -> bool:
+    """Print the notes on the project's Dockerfile and .dockerignore. Return whether the image can get a credential."""
+    exposures = list(dockerignore.exposure_notes(source.folder))
     notes = [
         *unused_lock_notes(source.folder),
         *absolute_wheel_notes(source.folder),
         *leftover_notes(source),
-        *dockerignore.exposure_notes(source.folder),
+        *exposures,
         *dockerignore.subdirectory_notes(source.folder, source.subdirectory),
         *dockerignore.lookalike_notes(source.folder),
     ]
     # As comments, because a script may mix this stream with the manifests or the Dockerfile.
     write_lines(f"# {note}" for note in notes)
+    return bool(exposures)
 
 
 def _vendor(source: BuildContext, image: Image, *, force: bool, err: bool) -> None:

@@ -56,9 +56,9 @@ ONLY_OPKIT = "# the image installs only opkit; list any other dependencies in re
 def generate(write, opkit_command):
     write(handlers=HANDLERS)
 
-    def generate(*words):
+    def generate(*words, status=0):
         result = opkit_command("generate", *words)
-        assert result.exit_code == 0, result.output
+        assert result.exit_code == status, result.output
         return result.stderr.replace(ONLY_OPKIT, "")
 
     return generate
@@ -176,7 +176,8 @@ def test_a_public_key_that_became_private_is_not_kept(generate, write, folder):
 def test_an_existing_ignore_file_is_reported_but_not_changed(generate, write, folder, words):
     generate("--out=config")
     write({**NEEDED, ".dockerignore": EARLIER, ".env": "", "a/.env": "", "hack/staging": KUBECONFIG})
-    assert re.findall(r"add the line (\S+)", generate(*words)) == ["a/.env", "hack/staging"]
+    notes = generate(*words, status=1 if "--check" in words else 0)
+    assert re.findall(r"add the line (\S+)", notes) == ["a/.env", "hack/staging"]
     assert (folder / ".dockerignore").read_text() == EARLIER
     append(folder, "!a/.env", "hack/staging")
     assert "credentials" not in generate(*words)
