@@ -2,6 +2,7 @@
 Build a model from a stored status that fails validation, by leaving out its invalid values. Import this module lazily.
 
 A value that may identify an external resource is never left out, because a handler would create that resource again.
+If the CRD rejects it too, a server without validation ratcheting rejects status writes until the handler sets it.
 """
 
 import contextlib

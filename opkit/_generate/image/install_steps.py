@@ -142,7 +142,7 @@ def _uv(contents: Contents) -> Steps:
         "# The last stage has only the base image's Python.",
         "ENV UV_PYTHON=/venv/bin/python UV_PYTHON_DOWNLOADS=never",
         f"COPY {PROJECT} {UV_LOCK} {HOME}/",
-        _run(*sync, *skipped, "--no-install-local"),
+        _run(*sync, *skipped, "--no-install-local"),  # uv 0.8.22 has that option
         # These come second, because that `uv sync` removes packages that are not in the lock file.
         *_add_to_locked(contents, _UV_PIP, local),
         *(_check("uv", "pip", "check", "--python", "/venv") if contents.opkit else ()),

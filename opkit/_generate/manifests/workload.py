@@ -75,6 +75,7 @@ def disruption_budget(installation: Installation) -> Raw | None:
         "kind": "PodDisruptionBudget",
         "metadata": installation.metadata(installation.namespace),
         "spec": {
+            # If no node can run the last ready pod's replacement, a drain needs --disable-eviction.
             "maxUnavailable": 1,
             # Otherwise, pods that all fail would block a drain forever. This field needs Kubernetes 1.27.
             "unhealthyPodEvictionPolicy": "AlwaysAllow",

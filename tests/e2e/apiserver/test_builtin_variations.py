@@ -16,7 +16,7 @@ from .variations import CREATED, NAMES, POD, PREFIXES, UPDATED
 
 pytestmark = [pytest.mark.full, pytest.mark.kube_version("==1.37")]
 
-# The mistakes that only the real server rejects, by group. docs/reference/simulated-server.md lists them too.
+# The mistakes that only the real server rejects, by group. docs/reference/simulated-server.md summarizes them.
 GAPS = {
     "Pod fields": [{f"{POD}securityContext/windowsOptions/runAsUserName": "a:b"}],
     "Pod annotations": [{"spec/template/metadata/annotations": {"seccomp.security.alpha.kubernetes.io/pod": "a"}}],

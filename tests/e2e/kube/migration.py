@@ -1,4 +1,9 @@
-"""Run the manual's script that migrates stored objects."""
+"""
+Run the manual's script that migrates stored objects.
+
+The script avoids `kubectl replace`, which leaves the old `managedFields` entries. That also copies the resource version
+into the last applied configuration, which breaks a later `kubectl apply`.
+"""
 
 import os
 import re

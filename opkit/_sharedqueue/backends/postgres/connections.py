@@ -242,6 +242,7 @@ async def _check_pooler(target: PostgresTarget, timeout: float) -> None:
     Raise `QueueBackendError` if a connection pooler, such as PgBouncer, shares server sessions among its clients.
 
     Such a pooler loses notifications, and leaks the queue's session settings to other applications.
+    A busy pool can hide its mode from this check.
     """
     async with contextlib.AsyncExitStack() as stack:
 
