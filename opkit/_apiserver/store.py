@@ -167,7 +167,7 @@ class ClusterStore:
 
         Raises 400 for an invalid selector or continue token, and 410 for an expired token or resourceVersion.
         """
-        _check_fields(endpoint, selection)
+        selection = _for_endpoint(endpoint, selection)
         if exactly is not None and exactly > self.version:
             raise errors.too_large_version(exactly, self.version)
         exactly = self.stale_version if exactly is None else exactly
@@ -193,7 +193,7 @@ class ClusterStore:
 
         Raises 400 for an invalid selector, and 410 if `since` is too old.
         """
-        _check_fields(endpoint, selection)
+        selection = _for_endpoint(endpoint, selection)
         return self._storage[endpoint.kind.key].watch(selection, since, notify)
 
     def shards(self, selector: str | None) -> ShardSelector | None:
@@ -366,7 +366,8 @@ class ClusterStore:
             self._garbage.collect()
 
 
-def _check_fields(endpoint: Endpoint, selection: Selection) -> None:
+def _for_endpoint(endpoint: Endpoint, selection: Selection) -> Selection:
+    """Return a selection with the endpoint's kind. Raises `ApiError` for a field that can't be selected there."""
     for path, _, _ in selection.fields.terms:
         if path not in endpoint.kind.fields and path not in endpoint.version.selectable:
             raise errors.bad_request(f"field label not supported: {path}")
@@ -376,3 +377,4 @@ def _check_fields(endpoint: Endpoint, selection: Selection) -> None:
                 f"use the storage version, {endpoint.stores_as}"
             )
             raise ApiError.of(501, "NotImplemented", message)
+    return dataclasses.replace(selection, kind=endpoint.kind.kind)

@@ -72,6 +72,7 @@ _FIELDS: Mapping[str, tuple[str, ...]] = {
     "namespaces": ("status.phase",),
     "nodes": ("spec.unschedulable",),
     "pods": (
+        "spec.hostNetwork",
         "spec.nodeName",
         "spec.restartPolicy",
         "spec.schedulerName",

@@ -29,6 +29,8 @@ class Selection:
     labels: LabelSelector = dataclasses.field(default_factory=LabelSelector)
     fields: FieldSelector = dataclasses.field(default_factory=FieldSelector)
     shards: ShardSelector | None = None
+    kind: str = ""
+    """The objects' kind, which records omit. It decides what some absent fields equal."""
 
     @classmethod
     def parse(cls, namespace: str | None, labels: str | None, fields: str | None) -> Selection:
@@ -75,7 +77,7 @@ class Selection:
         # The most common field selectors, which need no decoding.
         if all(path in ("metadata.name", "metadata.namespace") for path, _, _ in self.fields.terms):
             return self.fields.matches({"metadata": {"name": record.name, "namespace": record.namespace}})
-        return self.fields.matches(record.body())
+        return self.fields.matches(record.body() | {"kind": self.kind})
 
 
 class Watcher:

@@ -123,6 +123,21 @@ def test_events_support_their_own_field_selectors(api, namespace):
     assert names("type!=Warning") == ["a", "b"]
 
 
+@pytest.mark.kube_version(">=1.28")
+def test_an_absent_field_is_selected_by_its_zero_value(api, namespace):
+    pod = {"containers": [{"name": "main", "image": "pause"}], "restartPolicy": "Never"}
+    api.post(f"/api/v1/namespaces/{namespace}/serviceaccounts", {"metadata": {"name": "default"}})
+    for path, spec, selector in [
+        ("/api/v1/nodes", {}, "spec.unschedulable=false"),
+        (f"/api/v1/namespaces/{namespace}/pods", pod, "spec.hostNetwork=false"),
+        (f"/apis/batch/v1/namespaces/{namespace}/jobs", {"template": {"spec": pod}}, "status.successful=0"),
+    ]:
+        api.post(path, {"metadata": {"name": namespace}, "spec": spec}).ok(201)
+        items = api.get(path, fieldSelector=f"{selector},metadata.name={namespace}").ok(200)["items"]
+        api.delete(f"{path}/{namespace}")
+        assert len(items) == 1, selector
+
+
 def test_list_honors_resource_version_and_rejects_future_or_invalid_ones(api, widgets):
     first = widgets.create("a", {})["metadata"]["resourceVersion"]
     second = widgets.create("b", {})["metadata"]["resourceVersion"]
