@@ -74,7 +74,12 @@ async def fill(url):
             await queue.put([entry(name, -FAR, Trigger.ADDED)])
             (claim,) = (await queue.take(RESOURCE, CONTROLLER, 1, holder="old-worker", hold=seconds)).claims
         await queue.put(entries())
-        return {"entries": await contents(queue), "failures": await failures(queue), "token": claim.token}
+        return {
+            "entries": await contents(queue),
+            "failures": await failures(queue),
+            "token": claim.token,
+            "operator": await queue.record_operator("widgets.example.com"),
+        }
 
 
 def dump_redis(client):

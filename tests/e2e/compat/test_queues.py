@@ -23,7 +23,7 @@ async def check(url, stored):
             return names
 
         assert await queue.identity()
-        assert await queue.record_operator("shop.example.com") == "shop.example.com"
+        assert await queue.record_operator("shop.example.com") == stored.get("operator", "shop.example.com")
         assert await contents(queue) == {key: pytest.approx(one, abs=30) for key, one in stored["entries"].items()}
         assert await failures(queue) == stored.get("failures", {})  # older fixtures have none
         assert sorted(await drain()) == ["changed", "listed", "resync"]

@@ -1,0 +1,11 @@
+# Made by opkit generate: change the handlers or its options, and run it again.
+apiVersion: kustomize.config.k8s.io/v1beta1
+kind: Kustomization
+resources:
+- monitoring.yaml
+- operator.yaml
+- rbac.yaml
+- webhooks.yaml
+images:
+- name: shopoperator-operator
+  newTag: latest
