@@ -66,12 +66,20 @@ def test_follows_its_spec(op, shop):
     assert op.get("configmaps", "shop")["data"] == {"COLOUR": "blue"}
 
 
-def test_an_invalid_setting_is_reported_and_changes_nothing(op, shop):
-    op.modify(shop, {"spec": {"replicas": 3, "settings": {"two words": "x"}}})
+def test_any_config_map_key_is_a_valid_setting(op, shop):
+    settings = {"a.B-c_1": "x", ".a": "x", "k" * 253: "x"}
+    op.modify(shop, {"spec": {"settings": settings}})
+    op.settle()
+    assert op.get("configmaps", "shop")["data"] == {"COLOUR": "red", **settings}
+
+
+@pytest.mark.parametrize("key", ["two words", "", ".", "..a", pytest.param("k" * 254, id="long")])
+def test_an_invalid_setting_is_reported_and_changes_nothing(op, shop, key):
+    op.modify(shop, {"spec": {"replicas": 3, "settings": {key: "x"}}})
     op.settle()
     ready = next(one for one in op.get(shop).status["conditions"] if one["type"] == "Ready")
     assert ready["status"] == "False"
-    assert "'two words' in spec.settings" in ready["message"]
+    assert f"{key!r} in spec.settings" in ready["message"]
     assert op.get("deployments", "shop").spec["replicas"] == 2
 
 

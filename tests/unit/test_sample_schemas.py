@@ -74,8 +74,6 @@ def test_a_website_needs_a_spec(create):
     [
         ("webapps", {}, "replicas", [MAX_INT32], [MAX_INT32 + 1]),
         ("webapps", {}, "host", ["a"], [""]),
-        ("webapps", {}, "settings", [{"a.B-c_1": "", ".a": ""}], [{key: ""} for key in ("a b", "", ".", "..a")]),
-        ("webapps", {}, "settings", [{"k" * 253: ""}], [{"k" * 254: ""}]),
         (MEMCACHEDS[0], {}, "replicas", [MAX_INT32], [MAX_INT32 + 1]),
         (MEMCACHEDS[1], {}, "size", [MAX_INT32], [MAX_INT32 + 1]),
         ("databases", {}, "image", ["a"], [""]),
