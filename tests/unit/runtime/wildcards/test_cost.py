@@ -6,6 +6,7 @@ import weakref
 import pytest
 
 import opkit
+from opkit._runtime.cache.store import MAX_DECODED
 from tests.support.work import count_calls
 from tests.unit.runtime.wildcards.kinds import ALL, GROUP, SHOPS, SITES, composer, config_map, crd, crd_of
 
@@ -32,7 +33,9 @@ def calls_for_changes(event_injector, owns, kinds):
 
 
 @pytest.mark.parametrize("owns", ["*", ["configmaps"]], ids=["any", "named"])
-def test_an_update_a_deletion_and_a_creation_cost_the_same_with_more_kinds(event_injector, owns):
+def test_an_update_a_deletion_and_a_creation_cost_the_same_with_more_kinds(event_injector, owns, monkeypatch):
+    # Freeing memory visits every cache. --serialize-bodies would do so for each body, instead of rarely.
+    monkeypatch.setattr("opkit._runtime.cache.store.MAX_DECODED", MAX_DECODED)
     few, many = (calls_for_changes(event_injector, owns, kinds) for kinds in (5, 50))
     # For a deletion, the simulated server makes two calls for each kind.
     assert all(larger <= smaller + 2 * 45 + 10 for smaller, larger in zip(few, many, strict=True)), (few, many)
