@@ -3,6 +3,8 @@
 import asyncio
 import contextlib
 import gc
+import itertools
+import ssl
 import threading
 from asyncio.selector_events import _SelectorSocketTransport
 
@@ -10,6 +12,7 @@ import kopf
 import pytest
 
 from opkit import Resource
+from opkit._client.remote import RemoteCluster
 from opkit._core.api.protocol import WatchScope
 from opkit.errors import Unreachable
 from tests.integration.client.scripted import ScriptedServer, event, json_answer, pause, stream
@@ -21,6 +24,40 @@ PODS = Resource("", "v1", "pods", kind="Pod")
 def is_open(transport, port):
     peer = transport.get_extra_info("peername")
     return transport._sock is not None and peer is not None and peer[1] == port
+
+
+def connections_to(port):
+    return [one for one in gc.get_objects() if type(one) is _SelectorSocketTransport and is_open(one, port)]
+
+
+@contextlib.asynccontextmanager
+async def deaf_server(folder, handle):
+    """Serve TLS without ever answering a close_notify. Yield the port, and a function that opens a client."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(folder / "tls.crt", folder / "tls.key")
+    transports = []
+
+    class Protocol(asyncio.Protocol):
+        def connection_made(self, transport):
+            transports.append(transport)
+            transport.pause_reading()
+            handle(transport)
+
+    async def connect():
+        info = kopf.ConnectionInfo(server=f"https://127.0.0.1:{port}", token="t", ca_path=str(folder / "tls.crt"))
+        cluster = RemoteCluster(logins=[lambda **_: info], retries=())
+        await cluster.open()
+        return cluster
+
+    loop = asyncio.get_running_loop()
+    with contextlib.closing(await loop.create_server(Protocol, "127.0.0.1", 0, ssl=context)) as server:
+        port = server.sockets[0].getsockname()[1]
+        try:
+            async with asyncio.timeout(20):
+                yield port, connect
+        finally:
+            for transport in transports:
+                transport.abort()
 
 
 def test_tls_connections_close_even_if_the_server_does_not_respond(write_pair, tmp_path):
@@ -52,10 +89,46 @@ def test_tls_connections_close_even_if_the_server_does_not_respond(write_pair, t
                     task.cancel()
                 await asyncio.wait(asked)
                 await cluster.close()
-                found = [one for one in gc.get_objects() if type(one) is _SelectorSocketTransport]
-                left = [one for one in found if is_open(one, proxy.port)]
+                left = connections_to(proxy.port)
                 proxy.heal()
                 return left
+
+    assert asyncio.run(main()) == []
+
+
+def test_a_request_that_is_cancelled_while_it_connects_leaves_no_connection(write_pair, tmp_path):
+    write_pair(tmp_path)
+
+    async def main():
+        connected = []
+        async with deaf_server(tmp_path, connected.append) as (port, connect):
+            # Cancel one iteration of the event loop later each time, until three handshakes have ended.
+            for iterations in itertools.count():
+                cluster = await connect()
+                request = asyncio.create_task(cluster.get(PODS, "a", "n"))
+                for _ in range(iterations):
+                    await asyncio.sleep(0)
+                request.cancel()
+                await asyncio.wait([request])
+                await cluster.close()
+                if len(connected) >= 3:
+                    return connections_to(port)
+
+    assert asyncio.run(main()) == []
+
+
+def test_a_connection_that_the_response_ends_is_closed(write_pair, tmp_path):
+    write_pair(tmp_path)
+
+    def respond(transport):
+        transport.write(b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 2\r\n\r\n{}")
+
+    async def main():
+        async with deaf_server(tmp_path, respond) as (port, connect):
+            cluster = await connect()
+            await cluster.get(PODS, "a", "n")
+            await cluster.close()
+            return connections_to(port)
 
     assert asyncio.run(main()) == []
 
